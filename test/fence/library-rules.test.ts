@@ -27,7 +27,7 @@ test("only an error that proves a rollback counts as one", () => {
     ...messages("Deadlock found", "TransactionWriteConflict"),
   ];
   const violations = [
-    ...codes("0A000 23505 38000 42501 55000 P0001 P2002"),
+    ...codes("0A000 23505 2D000 38000 3B001 42501 55000 P0001 P2002"),
     ...messages("database is locked", "constraint failed"),
   ];
   const unknown = [

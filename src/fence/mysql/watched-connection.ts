@@ -44,6 +44,8 @@ class Lane {
   #current: { readonly watch: Watch; readonly tx: unknown } | undefined;
   #tail: Promise<unknown> = Promise.resolve();
   #length = 0;
+  /** The `send` of the latest COMMIT or ROLLBACK. The callback's own can be queued ahead of the library's. */
+  #lastEnding: object | undefined;
 
   constructor(send: (sql: string) => Promise<unknown>) {
     this.#send = send;
@@ -70,6 +72,7 @@ class Lane {
 
   /** `settle` reports an error before the next statement begins. */
   enqueue<T>(sql: string, send: () => Promise<T>, settle?: (error: unknown) => void): Promise<T> {
+    if (isCommitOrRollback(sql)) this.#lastEnding = send;
     const result = this.#tail.then(() => this.#run(sql, send));
     this.#length++;
     this.#tail = result.catch((error: unknown) => settle?.(error)).finally(() => this.#length--);
@@ -79,7 +82,7 @@ class Lane {
   #run<T>(sql: string, send: () => Promise<T>): Promise<T> {
     const current = this.#current;
     if (current === undefined) return send();
-    if (!isCommitOrRollback(sql) || !hasFinished(current.tx)) return current.watch.run(sql, send);
+    if (send !== this.#lastEnding || !hasFinished(current.tx)) return current.watch.run(sql, send);
     // Knex or Sequelize returns the connection to the pool, although the callback is still running.
     current.watch.noteRelease(sql);
     this.#current = undefined;

@@ -11,7 +11,7 @@ const CONFLICT = /^(40(?!003)\w{3}|P2034)$/;
  * Prisma's codes for constraints. Errors of
  * the connection, the session and the server itself are absent, because those can follow the commit.
  */
-const VIOLATION = /^((0[9A]|2[0-37F]|3[89F]|4[245]|5[45]|P0)\w{3}|25P02|P200[234])$/;
+const VIOLATION = /^((0[9A]|2[0-37DF]|3[89BF]|4[245]|5[45]|P0)\w{3}|25P02|P200[234])$/;
 const MAX_CAUSES = 4;
 
 type Field = "code" | "sqlState" | "originalCode" | "severity" | "message" | "cause" | "original" | "driverError";

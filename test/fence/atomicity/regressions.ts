@@ -13,6 +13,11 @@ export const REGRESSIONS = [
   "one name, delivered: await insert; await procedure that begins",
   "adapter, delivered: await insert; await rollback; catch insert",
   "adapter, delivered: await insert; await commit; await cut; await duplicate",
+  // Knex or Sequelize has begun to roll back while the callback's own ROLLBACK is still queued.
+  "adapter, delivered: await all(await duplicate | forget insert; forget rollback; forget insert)",
+  "adapter, delivered: await all(await conflict | forget insert; forget rollback; forget insert)",
+  // postgres.js rolls back and rejects with an error that the callback has caught.
+  "adapter, delivered: catch all(await savepoint(await long pause; await throw) | await pause; catch procedure that begins); await insert",
   // PostgreSQL turns the COMMIT into a rollback.
   "adapter, delivered: await insert; catch duplicate",
   "adapter, delivered: await insert; catch savepoint(catch duplicate; catch commit); await insert",
