@@ -1,6 +1,7 @@
 /** Callbacks that the property's steps do not generate. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { createPool } from "mysql2/promise";
 import { within } from "../../engine-kit/expect.ts";
 import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
@@ -28,6 +29,7 @@ async function setUp(t, url, dialect, open) {
 
 const typeorm = (url, dialect) => LIBRARIES[dialect].TypeORM(url, dialect);
 const knex = (url, dialect) => LIBRARIES[dialect].Knex(url, dialect);
+const sequelize = (url, dialect) => LIBRARIES[dialect].Sequelize(url, dialect);
 
 function mysql2(uri) {
   const pool = createPool({ uri, connectionLimit: 1, multipleStatements: true });
@@ -116,6 +118,54 @@ export function specialCases(postgresUrl, mariadbUrl) {
           .rejects(within(30_000, "the call", call), { name: "KnexTimeoutError" })
           .finally(() => admin.query("ROLLBACK"));
       });
+    }
+  });
+
+  describe("MariaDB: a commit that is queued when Knex rejects leaves a doubt", { concurrency: true }, () => {
+    const commits = {
+      "its own method": (tx) => tx.commit(),
+      "a statement, beyond the timeout of the rollback": (tx) => tx.raw("COMMIT"),
+    };
+    for (const [title, commit] of Object.entries(commits)) {
+      test(title, async (t) => {
+        const { db, admin, transaction, insert, table, take } = await setUp(t, mariadbUrl, "mysql", knex);
+        await admin.query("BEGIN");
+        await admin.query(`INSERT INTO ${table} VALUES (1)`);
+        const call = transaction(async (tx) => {
+          insert(tx, 1).catch(() => {});
+          await nextTurn();
+          commit(tx).catch(() => {});
+          await nextTurn();
+          throw new Error("the application gives up");
+        });
+        await assert
+          .rejects(within(30_000, "the call", call), { mayHaveCommitted: true })
+          .finally(() => admin.query("ROLLBACK"));
+        await db.raw("DO 0");
+        assert.deepEqual(await take(), [1]);
+      });
+    }
+  });
+
+  test("MariaDB: a queued ROLLBACK is not taken for that of Sequelize, which a hook delays", async (t) => {
+    const { db, admin, forms, query, insert, table, take } = await setUp(t, mariadbUrl, "mysql", sequelize);
+    db.addHook("beforeQuery", ({ completesTransaction }) => (completesTransaction ? sleep(100) : undefined));
+    for (const form of forms) {
+      await admin.query("BEGIN");
+      await admin.query(`INSERT INTO ${table} SELECT seq FROM seq_10_to_99`);
+      const call = form(async (tx) => {
+        await insert(tx, 1);
+        const rival = admin.query(`INSERT INTO ${table} VALUES (1)`).then(() => admin.query("ROLLBACK"));
+        await Promise.allSettled([
+          rival,
+          insert(tx, 10),
+          query(tx, "DO 0", []),
+          query(tx, "ROLLBACK", []),
+          insert(tx, 2),
+        ]);
+      });
+      await assert.rejects(call, (error) => error.original.code === "ER_LOCK_DEADLOCK" && !error.mayHaveCommitted);
+      assert.deepEqual(await take(), []);
     }
   });
 

@@ -120,6 +120,7 @@ export class TransactionAttempt<Tx> {
 
   end(): void {
     this.#hasEnded = true;
+    if (this.#watching?.mayStillCommit() === true) this.fate.doubt = "final";
     this.#scope.close("ended");
     this.#guard?.remove?.();
     leave(this.#scope);
