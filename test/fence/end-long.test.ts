@@ -12,6 +12,7 @@ import { drizzle as drizzlePglite } from "drizzle-orm/pglite";
 import { drizzle } from "drizzle-orm/postgres-js";
 import { createPool } from "mysql2/promise";
 import { Sequelize } from "sequelize";
+import { within } from "../../engine-kit/expect.ts";
 import { startMariadb } from "../../servers/mariadb.ts";
 import { installPackage } from "../../servers/npm.ts";
 import { startPostgres } from "../../servers/postgres.ts";
@@ -132,6 +133,22 @@ test("the check after an error of Prisma 6 does not pass the application's exten
     assert.equal(extension.mock.callCount(), 1);
   });
 });
+
+for (const [library, open] of Object.entries(LIBRARIES.mysql)) {
+  test(`${library} on MySQL: a call settles if a response and the end of the session arrive together`, async (t) => {
+    const { transaction, query, close } = await open(mysql.url, "mysql");
+    const locks = await connect("memory:");
+    t.after(() => Promise.all([close(), locks.close()]));
+    const options = { fence: sqlFence("mysql", { stallTimeoutMs: 1_000 }), transaction, query };
+    const call = fencedTransaction(locks, t.name, options, async (tx) => {
+      // Longer than the statement and the stall timeout together.
+      const pause = sleep(50).then(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_000));
+      await Promise.all([query(tx, "DO SLEEP(0.2)", []), pause]);
+    });
+    const [{ reason }] = await within(10_000, "the call", Promise.allSettled([call]));
+    assert.ok(reason instanceof Error && !reason.mayHaveCommitted, reason);
+  });
+}
 
 test("a rollback by the callback returns the connection of Knex with its own timeout", async (t) => {
   const { db, transaction, query, close } = await LIBRARIES.mysql.Knex(mariadb.url, "mysql");

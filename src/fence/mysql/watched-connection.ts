@@ -50,6 +50,8 @@ class Lane {
   #libraryEnding: object | undefined;
   /** The `send` of each unfinished statement that can commit. */
   readonly #committing = new Set<object>();
+  /** The guard of TypeORM watches a fate again, possibly before the earlier watch has left. */
+  readonly #latestLeave = new WeakMap<Fate, () => void>();
 
   constructor(send: (sql: string) => Promise<unknown>) {
     this.#send = send;
@@ -64,9 +66,11 @@ class Lane {
     const current = (this.#current ??= { watch: new Watch(probeWith(this.#send)), tx });
     current.watch.add(fate);
     const leave = (): void => {
+      if (this.#latestLeave.get(fate) !== leave) return;
       current.watch.fates.delete(fate);
       if (current.watch.fates.size === 0 && this.#current === current) this.#current = undefined;
     };
+    this.#latestLeave.set(fate, leave);
     let committing = this.#committing;
     return {
       drain: async () => void (await this.#tail),
@@ -130,12 +134,18 @@ function mysql2Lane(connection: Mysql2Connection): Lane {
   async function dispatch(command: Mysql2Command): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const { onResult } = command;
+    let hasEnded = false;
     let hasFailed = false;
     failRunning = (error) => {
+      // The connection can close between the end of the command and the call of its callback.
+      if (hasEnded) return;
       hasFailed = true;
       reject(error);
     };
-    command.once("end", resolve);
+    command.once("end", () => {
+      hasEnded = true;
+      resolve();
+    });
     // mysql2 tells a command without a callback nothing about a closed connection.
     if (onResult === undefined) for (const emitter of [command, connection]) emitter.on(errorMonitor, reject);
     else {
