@@ -2,7 +2,8 @@
 import { nextTick } from "../../runtime/clock.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { confinedToSession, runReturnedQueries } from "../adapters/postgres-js-session.ts";
-import { watchConnection, type Watching } from "../mysql/watched-connection.ts";
+import type { Watching } from "../mysql/lane.ts";
+import { watchConnection } from "../mysql/watched-connection.ts";
 import { guardDriver } from "./drivers.ts";
 import type { Fate } from "./fate.ts";
 import { guardOrm } from "./orms.ts";

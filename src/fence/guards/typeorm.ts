@@ -2,7 +2,8 @@
  * TypeORM accepts statements until the response to its COMMIT or ROLLBACK arrives. Subscribers identify a transaction
  * by its query runner, so the callback cannot receive a view.
  */
-import { watchConnection, type Watching } from "../mysql/watched-connection.ts";
+import type { Watching } from "../mysql/lane.ts";
+import { watchConnection } from "../mysql/watched-connection.ts";
 import { callingEach, intercept, type Interceptor } from "./intercept.ts";
 import type { Guard, TransactionScope } from "./scope.ts";
 
