@@ -169,6 +169,26 @@ export function specialCases(postgresUrl, mariadbUrl) {
     }
   });
 
+  for (const [dialect, url] of Object.entries({ postgres: postgresUrl, mysql: mariadbUrl })) {
+    test(`${dialect}: a savepoint of Sequelize that fails after a nested one undoes exactly its own writes`, async (t) => {
+      const { db, forms, insert, take } = await setUp(t, url, dialect, sequelize);
+      const nest = (transaction, work) => db.transaction({ transaction }, work);
+      for (const form of forms) {
+        await form(async (tx) => {
+          await nest(tx, (first) => insert(first, 1));
+          const failing = nest(tx, async (outer) => {
+            await insert(outer, 2);
+            await nest(outer, (inner) => insert(inner, 3));
+            throw new Error("the application gives up");
+          });
+          await assert.rejects(failing, /gives up/);
+          await insert(tx, 4);
+        });
+        assert.deepEqual(await take(), [1, 4]);
+      }
+    });
+  }
+
   test("PostgreSQL: an error that a subscriber of TypeORM ignores before the commit rejects the call", async (t) => {
     const { db, forms, insert, take } = await setUp(t, postgresUrl, "postgres", typeorm);
     let n;

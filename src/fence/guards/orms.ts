@@ -17,6 +17,7 @@ interface KyselyTransaction {
 }
 
 interface SequelizeTransaction {
+  readonly id: string;
   readonly finished?: string;
   readonly parent?: SequelizeTransaction;
   readonly savepoints: SequelizeTransaction[];
@@ -165,6 +166,7 @@ function endSavepointsWith(root: SequelizeTransaction, parent: SequelizeTransact
       scope.close("ended");
       scope.assertOpen();
     }
+    nameUniquely(savepoint as SequelizeTransaction);
     let finished: string | undefined;
     Object.defineProperty(savepoint, "finished", {
       configurable: true,
@@ -178,4 +180,15 @@ function endSavepointsWith(root: SequelizeTransaction, parent: SequelizeTransact
     endSavepointsWith(root, savepoint as SequelizeTransaction, scope);
     return proceed();
   });
+}
+
+let savepointCount = 0;
+
+/**
+ * Sequelize numbers the savepoints of each parent from 1, never releases them, and renames a parent after its child. A
+ * rollback could therefore reach the wrong savepoint, and undo writes that have succeeded or keep those that have failed.
+ */
+function nameUniquely(savepoint: SequelizeTransaction): void {
+  const name = `${savepoint.id}-holdfast-${++savepointCount}`;
+  Object.defineProperty(savepoint, "name", { configurable: true, enumerable: true, get: () => name, set() {} });
 }
