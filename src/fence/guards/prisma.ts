@@ -116,6 +116,12 @@ export async function guardPrisma(transaction: object, scope: TransactionScope):
     throw fate.rollbackError;
   }
 
+  /** Prisma can lose count of its nested transactions. It would then roll back only the innermost one. */
+  async function rollBackAll(rollBack: () => unknown): Promise<unknown> {
+    for (; savepoints > 0; savepoints--) await Promise.allSettled([rollBack()]);
+    return await rollBack();
+  }
+
   const queue = new ReadWriteQueue();
   const removeFromHandler = intercept(handler, "request", (proceed, parameters) => {
     const operation = parameters[0] as Operation;
@@ -132,8 +138,12 @@ export async function guardPrisma(transaction: object, scope: TransactionScope):
     // The beginning or end of a savepoint must not overtake the operations that wait.
     const enqueue = (control: () => unknown): Promise<unknown> =>
       queue.run("exclusive", () => checkingForInterruptedWrite(control));
-    if (!scope.isOpen && scope.isCalledByOwner())
-      return action === "commit" ? fate.observeCommit(() => enqueue(proceed)) : enqueue(proceed);
+    if (!scope.isOpen && scope.isCalledByOwner()) {
+      if (action === "commit") return fate.observeCommit(() => enqueue(proceed));
+      if (action !== "rollback") return enqueue(proceed);
+      // Prisma's further rollbacks find the transaction closed, which is no sign of its timeout.
+      return enqueue(() => rollBackAll(proceed)).finally(() => (lastWriteEndedMs = -Infinity));
+    }
     if (!scope.isOpen && action !== "rollback") return Promise.reject(scope.refusal());
     return scope.track(enqueue(() => controlSavepoint(action, proceed)));
   });
