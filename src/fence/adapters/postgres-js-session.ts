@@ -77,12 +77,18 @@ class Session {
     for (const reject of this.#savepoints) reject(error);
   }
 
-  /** Never settles after the end, because the driver would then commit or roll back. */
-  async run<T>(body: () => Promise<T>): Promise<T> {
+  /** Never settles after the end, because the driver would then commit or roll back. Otherwise calls `onSettle` first. */
+  async run<T>(body: () => Promise<T>, onSettle?: () => void): Promise<T> {
     try {
       return await body();
     } finally {
-      await new Promise<void>((resolve) => this.#ifOpen(resolve, () => {}));
+      await new Promise<void>((resolve) => {
+        function settle(): void {
+          onSettle?.();
+          resolve();
+        }
+        this.#ifOpen(settle, () => {});
+      });
     }
   }
 
@@ -134,13 +140,15 @@ class Session {
   /** The parameters are a template literal, or an optional name and a callback. */
   #savepoint(begin: Method, parameters: unknown[]): Promise<unknown> {
     const isTemplate = Array.isArray(parameters[0]);
+    const { promise, resolve, reject } = Promise.withResolvers();
+    // The driver's rollback of the savepoint can fail and abort the transaction, so it must precede the last check.
+    const trackEnd = (): void => void this.#scope?.track(promise.catch(() => {}));
     const body = (inner: Sql): Promise<unknown> =>
       this.run(async () => {
         const confined = this.confine(inner, true);
         const result = isTemplate ? confined(...parameters) : (parameters.at(-1) as Method)(confined);
         return await runReturnedQueries(confined, result);
-      });
-    const { promise, resolve, reject } = Promise.withResolvers();
+      }, trackEnd);
     const name = isTemplate ? [] : parameters.slice(0, -1);
     this.#savepoints.add(reject);
     this.#ifOpen(() => void Promise.resolve(begin(...name, body)).then(resolve, reject), reject);

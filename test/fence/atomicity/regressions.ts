@@ -30,6 +30,14 @@ export const REGRESSIONS = [
   // TypeORM and Prisma can take the end of a savepoint for that of the transaction.
   "one name, delivered: await insert; catch savepoint(catch duplicate; catch savepoint(await insert)); catch insert; await throw",
   "one name, delivered: await insert; catch savepoint(await model; forget batch; catch model); await pause; await throw",
+  // Sequelize gives a nested savepoint the name of an earlier one, and rolls it back even if it has failed to set it.
+  "adapter, delivered: await savepoint(await insert; later savepoint(await insert)); await long pause",
+  // Prisma loses count of its savepoints if one begins while its parent ends.
+  "adapter, delivered: catch assignment; await savepoint(later savepoint(catch long pause; catch procedure that begins)); catch duplicate",
+  "one name, delivered: catch all(forget batch | catch insert; catch cut; forget insert); forget assignment",
+  // postgres.js 3 rolls back to a savepoint that no longer exists, just as the callback ends.
+  "adapter, delivered: await insert; later savepoint(catch insert); catch savepoint(await pause; await conflict)",
+  "one name, delivered: catch savepoint(forget model); catch savepoint(later savepoint(await assignment); later insert); catch savepoint(catch pause; await duplicate)",
   // Kysely 0.27 does not serve the statements that wait for its connection in order.
   "adapter, delivered: catch deadlock; later deadlock; later all(later model; catch insert | catch model); await insert",
   // Lost connections.
