@@ -4,13 +4,15 @@
  */
 import { ConfigError, EngineUnavailableError, NotSupportedError } from "../../runtime/errors.ts";
 import { MAX_LABEL_LENGTH } from "../contract/client.ts";
-import type { Client, Engine } from "../contract/engine.ts";
+import type { Client, Engine, Queue } from "../contract/engine.ts";
 import type { Marker, Markers } from "../contract/markers.ts";
 import { valueProblem } from "../contract/name.ts";
 import { labelled, withLabel } from "../locks/codec.ts";
 
 /** Only covers the time between the grant and the release. */
 const LEASE_MS = 30_000;
+
+type Hold = Queue[number] & { readonly token: bigint };
 
 export function markersOf(engine: Engine): Markers {
   if (engine.markers !== undefined) return engine.markers;
@@ -20,6 +22,8 @@ export function markersOf(engine: Engine): Markers {
 
 class HoldMarkers implements Markers {
   readonly #engine: Engine;
+  /** The names whose request has failed. It may have been granted, and the engine withdraws it in the background. */
+  readonly #interrupted = new Set<string>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -43,14 +47,27 @@ class HoldMarkers implements Markers {
       steal: false,
       isInner: true,
     } as const;
-    const grant = await this.#engine.request(spec);
-    if (grant !== null) return await grant.release();
-    // An existing marker is never replaced: a stale holder that failed halfway would erase its successor's record.
-    if ((await this.get(name)) === null) throw new EngineUnavailableError("the store did not accept the job's record");
+    const grant = await this.#engine.request(spec).catch((error: unknown) => {
+      this.#interrupted.add(name);
+      throw error;
+    });
+    if (grant !== null) {
+      this.#interrupted.delete(name);
+      return await grant.release();
+    }
+    const hold = await this.#holdOf(name);
+    if (hold !== undefined) {
+      const isOwn = hold.client.clientId === client.clientId && hold.client.pid === client.pid;
+      // Any other marker is never replaced: a stale holder that failed halfway would erase its successor's record.
+      if (!isOwn || !this.#interrupted.has(name)) return;
+      // The withdrawal would erase it later, so the caller's retry must write another.
+      await this.#engine.evict(name, hold.token, 0);
+    }
+    throw new EngineUnavailableError("the store did not accept the job's record");
   }
 
   async get(name: string): Promise<Marker | null> {
-    const hold = (await this.#engine.inspect(name)).find(({ token }) => token !== null);
+    const hold = await this.#holdOf(name);
     return hold === undefined ? null : { client: withLabel(hold.client, hold.value), sinceMs: hold.sinceMs };
   }
 
@@ -58,5 +75,9 @@ class HoldMarkers implements Markers {
     for (const { token } of await this.#engine.inspect(name)) {
       if (token !== null) await this.#engine.evict(name, token, 0);
     }
+  }
+
+  async #holdOf(name: string): Promise<Hold | undefined> {
+    return (await this.#engine.inspect(name)).find((entry): entry is Hold => entry.token !== null);
   }
 }

@@ -84,11 +84,18 @@ export class JobRecords {
       : null;
   }
 
-  /** The reverse of `findRun`: keeps hosts that still use windows from repeating a tick. */
-  async claimWindow({ window }: JobState, { period }: Occurrence, client: Client): Promise<void> {
+  /** The window around a tick, if the job has had windows and that one has no record. */
+  async unclaimedWindow({ window }: JobState, { period }: Occurrence): Promise<Occurrence | undefined> {
     const around = windowAround(window, Number(period.startMs));
-    if (around === undefined || (await this.readRun(around.id)) !== null) return;
-    await this.writeRun(around.id, around.lengthMs + minRetentionMs(around), { ...client, clientId: WRITTEN_FOR_TICK });
+    return around !== undefined && (await this.readRun(around.id)) === null ? around : undefined;
+  }
+
+  /** The reverse of `findRun`: keeps hosts that still use windows from repeating a tick. */
+  claimWindow(around: Occurrence, client: Client): Promise<void> {
+    return this.writeRun(around.id, around.lengthMs + minRetentionMs(around), {
+      ...client,
+      clientId: WRITTEN_FOR_TICK,
+    });
   }
 
   readRun(id: string): Promise<Marker | null> {

@@ -89,7 +89,9 @@ export class RunRecorder {
     this.#claimExpiresAtMs = requests.clock.monotonicMs() + ttlMs;
     await retry(claimPolicy, () => records.writeRun(occurrence.id, ttlMs, client));
     if (occurrence.schedule.cron === undefined) return;
-    await retry(claimPolicy, () => records.claimWindow(this.#state, occurrence, client));
+    // Separate steps, so that a retry does not take the record of its own failed write for a claim.
+    const window = await retry(claimPolicy, () => records.unclaimedWindow(this.#state, occurrence));
+    if (window !== undefined) await retry(claimPolicy, () => records.claimWindow(window, client));
   }
 
   /**

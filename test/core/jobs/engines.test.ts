@@ -1,7 +1,8 @@
 /** Scheduled jobs on every engine. Periods are selected with `at`, so no result depends on the speed of the machine. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { connect, describeJob, forgetJob, listJobs } from "../../../src/index.ts";
+import { internals } from "../../../src/core/locks/manager/internals.ts";
+import { connect, describeJob, EngineUnavailableError, forgetJob, listJobs } from "../../../src/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import { longRows, sample } from "../../support/extent.ts";
 import { NETWORK_ENGINES, RECORD_ENGINES, startStore } from "../../support/stores.ts";
@@ -64,6 +65,25 @@ for (const engine of ENGINES) {
         assert.equal((await attempt(hosts[2], assert.fail)).status, "done");
       }
     });
+
+    // These two have markers of their own.
+    if (!["redlock", "zookeeper"].includes(engine)) {
+      test("a claim survives the withdrawal of an earlier write whose response was lost", async (t) => {
+        const [a, b] = hosts;
+        const managed = internals.get(a).engine;
+        const request = managed.request.bind(managed);
+        let lost;
+        t.mock.method(managed, "request", async (spec, signal) => {
+          const grant = await request(spec, signal);
+          if (lost !== undefined || !spec.name.includes('"60000@')) return grant;
+          lost = grant;
+          throw new EngineUnavailableError("the response was lost");
+        });
+        assert.equal((await a.oncePer("lost", minute(0), () => {})).status, "ran");
+        await lost.discard();
+        assert.equal((await b.oncePer("lost", minute(0), () => {})).status, "done");
+      });
+    }
 
     test("a run that ignores a shutdown records its end before its lock is released", async () => {
       for (const finishMs of [0, 50]) {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JobRecords } from "../../../src/core/jobs/job-records.ts";
+import { EngineUnavailableError } from "../../../src/index.ts";
 import { createWorld, track, watchWarnings } from "../unreliable-store.ts";
 
 const FAILURES = { unreachable: { isDown: true }, "read-only": { condition: "read-only" } };
@@ -68,3 +69,44 @@ test("a job still runs after an outage of six seconds between its grant and its 
   await clock.advance(60_000);
   assert.equal(job.value.status, "ran");
 });
+
+/** The first request for a name with `part` takes effect without a response. Its withdrawal arrives ten seconds later. */
+function loseResponse(clock, store, part) {
+  const { request, withdraw } = store;
+  let lost;
+  store.request = async (sent) => {
+    const answer = await request(sent);
+    if (sent.name.includes(part)) lost ??= { requestId: sent.requestId, untilMs: clock.monotonicMs() + 10_000 };
+    if (sent.requestId === lost?.requestId) throw new EngineUnavailableError("the response was lost");
+    return answer;
+  };
+  store.withdraw = async (...parameters) => {
+    if (clock.monotonicMs() < lost?.untilMs) throw new EngineUnavailableError("the withdrawal was lost");
+    await withdraw(...parameters);
+  };
+}
+
+for (const retryFailed of [false, true]) {
+  for (const { record, part, later } of [
+    { record: "a tick", part: '"cron@', later: { cron: "0 0 1 * *", timeZone: "UTC" } },
+    { record: "the window around a tick", part: '"86400000@', later: { period: "1d" } },
+  ]) {
+    test(`the withdrawal of a failed write does not erase the claim of ${record}, with retryFailed: ${retryFailed}`, async () => {
+      const { clock, join } = createWorld();
+      const [first, second] = [await join(), await join()];
+      const runs = [];
+      async function run({ locks }, label, options) {
+        const result = track(locks.oncePer("job", { ...options, onWarning() {} }, () => runs.push(label)));
+        await clock.advance(60_000);
+        return result.value.status;
+      }
+      await clock.advance(Date.UTC(new Date(clock.wallMs()).getUTCFullYear() + 1, 0) - clock.wallMs() - 86_400_000);
+      await run(second, "last window", { period: "1d" });
+      await clock.advance(86_400_000);
+      loseResponse(clock, first.store, part);
+      assert.equal(await run(first, "tick", { cron: "0 0 1 * *", timeZone: "UTC", retryFailed }), "ran");
+      assert.equal(await run(second, "repetition", later), "done");
+      assert.deepEqual(runs, ["last window", "tick"]);
+    });
+  }
+}
