@@ -169,25 +169,40 @@ export function specialCases(postgresUrl, mariadbUrl) {
     }
   });
 
-  for (const [dialect, url] of Object.entries({ postgres: postgresUrl, mysql: mariadbUrl })) {
-    test(`${dialect}: a savepoint of Sequelize that fails after a nested one undoes exactly its own writes`, async (t) => {
-      const { db, forms, insert, take } = await setUp(t, url, dialect, sequelize);
-      const nest = (transaction, work) => db.transaction({ transaction }, work);
-      for (const form of forms) {
-        await form(async (tx) => {
-          await nest(tx, (first) => insert(first, 1));
-          const failing = nest(tx, async (outer) => {
-            await insert(outer, 2);
-            await nest(outer, (inner) => insert(inner, 3));
-            throw new Error("the application gives up");
-          });
-          await assert.rejects(failing, /gives up/);
-          await insert(tx, 4);
+  describe("PostgreSQL: a rollback of Sequelize does not reach an earlier savepoint of the same name", () => {
+    const giveUp = () => Promise.reject(new Error("the application gives up"));
+    const programs = {
+      "after it has failed to set its own": (tx, nest, insert) =>
+        nest(tx, async (outer) => {
+          await insert(outer, 1).catch(() => {});
+          await nest(outer, () => {});
+        }),
+      async "after a sibling has removed its own"(tx, nest) {
+        const nested = Promise.withResolvers();
+        const first = nest(tx, () => nested.promise.then(giveUp));
+        await nest(tx, async (second) => {
+          await nest(second, () => {});
+          nested.resolve();
+          await first;
         });
-        assert.deepEqual(await take(), [1, 4]);
-      }
-    });
-  }
+      },
+    };
+    for (const [title, program] of Object.entries(programs)) {
+      test(title, async (t) => {
+        const { db, forms, insert, take } = await setUp(t, postgresUrl, "postgres", sequelize);
+        const nest = (transaction, work) => db.transaction({ transaction }, work);
+        t.mock.method(console, "warn", () => {});
+        for (const form of forms) {
+          const call = form(async (tx) => {
+            await nest(tx, (earlier) => insert(earlier, 1));
+            await program(tx, nest, insert).catch(() => {});
+          });
+          await assert.rejects(call, (error) => error.original.code === "25P02" && !error.mayHaveCommitted);
+          assert.deepEqual(await take(), []);
+        }
+      });
+    }
+  });
 
   test("PostgreSQL: an error that a subscriber of TypeORM ignores before the commit rejects the call", async (t) => {
     const { db, forms, insert, take } = await setUp(t, postgresUrl, "postgres", typeorm);

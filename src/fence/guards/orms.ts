@@ -5,6 +5,7 @@ import { isCommitOrRollback, standardEndingOf, textOf } from "../transaction/end
 import { guardDriver } from "./drivers.ts";
 import { callingEach, hasMethods, intercept, type Method } from "./intercept.ts";
 import type { Guard, TransactionScope } from "./scope.ts";
+import { SavepointStack, type SequelizeSavepoint } from "./sequelize-savepoints.ts";
 import { guardTypeorm, type QueryRunner } from "./typeorm.ts";
 
 interface DrizzleTransaction {
@@ -17,7 +18,6 @@ interface KyselyTransaction {
 }
 
 interface SequelizeTransaction {
-  readonly id: string;
   readonly finished?: string;
   readonly parent?: SequelizeTransaction;
   readonly savepoints: SequelizeTransaction[];
@@ -151,7 +151,7 @@ function guardSequelize(tx: SequelizeTransaction, scope: TransactionScope, hasSe
       : proceed();
   });
   scope.fate.commit = "unsent";
-  endSavepointsWith(tx, tx, scope);
+  endSavepointsWith(tx, tx, scope, new SavepointStack());
   // With `useCLS`, statements find their transaction in the async context. If Sequelize removed it there after a
   // rollback, the callback's later statements would commit separately. Commit hooks rely on that removal.
   if ("_clearCls" in tx) intercept(tx, "_clearCls", (proceed) => (tx.finished === "rollback" ? undefined : proceed()));
@@ -159,14 +159,19 @@ function guardSequelize(tx: SequelizeTransaction, scope: TransactionScope, hasSe
 }
 
 /** Sequelize refuses the statements of a finished transaction, but not those of its savepoints. */
-function endSavepointsWith(root: SequelizeTransaction, parent: SequelizeTransaction, scope: TransactionScope): void {
+function endSavepointsWith(
+  root: SequelizeTransaction,
+  parent: SequelizeTransaction,
+  scope: TransactionScope,
+  stack: SavepointStack,
+): void {
   intercept(parent.savepoints, "push", (proceed, [savepoint]) => {
     if (root.finished !== undefined) {
       scope.refuseAfterRollback();
       scope.close("ended");
       scope.assertOpen();
     }
-    nameUniquely(savepoint as SequelizeTransaction);
+    stack.confine(savepoint as SequelizeSavepoint);
     let finished: string | undefined;
     Object.defineProperty(savepoint, "finished", {
       configurable: true,
@@ -177,18 +182,7 @@ function endSavepointsWith(root: SequelizeTransaction, parent: SequelizeTransact
     });
     // After a deadlock it fails without a statement, and its error must not replace that of the deadlock.
     intercept(savepoint as object, "commit", (commit) => scope.track(commit()));
-    endSavepointsWith(root, savepoint as SequelizeTransaction, scope);
+    endSavepointsWith(root, savepoint as SequelizeTransaction, scope, stack);
     return proceed();
   });
-}
-
-let savepointCount = 0;
-
-/**
- * Sequelize numbers the savepoints of each parent from 1, never releases them, and renames a parent after its child. A
- * rollback could therefore reach the wrong savepoint, and undo writes that have succeeded or keep those that have failed.
- */
-function nameUniquely(savepoint: SequelizeTransaction): void {
-  const name = `${savepoint.id}-holdfast-${++savepointCount}`;
-  Object.defineProperty(savepoint, "name", { configurable: true, enumerable: true, get: () => name, set() {} });
 }
