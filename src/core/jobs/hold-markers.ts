@@ -55,15 +55,8 @@ class HoldMarkers implements Markers {
       this.#interrupted.delete(name);
       return await grant.release();
     }
-    const hold = await this.#holdOf(name);
-    if (hold !== undefined) {
-      const isOwn = hold.client.clientId === client.clientId && hold.client.pid === client.pid;
-      // Any other marker is never replaced: a stale holder that failed halfway would erase its successor's record.
-      if (!isOwn || !this.#interrupted.has(name)) return;
-      // The withdrawal would erase it later, so the caller's retry must write another.
-      await this.#engine.evict(name, hold.token, 0);
-    }
-    throw new EngineUnavailableError("the store did not accept the job's record");
+    if (!(await this.#keepsExisting(name, client)))
+      throw new EngineUnavailableError("the store did not accept the job's record");
   }
 
   async get(name: string): Promise<Marker | null> {
@@ -75,6 +68,18 @@ class HoldMarkers implements Markers {
     for (const { token } of await this.#engine.inspect(name)) {
       if (token !== null) await this.#engine.evict(name, token, 0);
     }
+  }
+
+  /** Whether the marker that has refused a write will stay. Until it is released, its writer may withdraw it. */
+  async #keepsExisting(name: string, client: Client): Promise<boolean> {
+    const hold = await this.#holdOf(name);
+    if (hold === undefined) return false;
+    const isOwn = hold.client.clientId === client.clientId && hold.client.pid === client.pid;
+    // Another's marker is never replaced: a stale holder that failed halfway would erase its successor's record.
+    if (!isOwn) return hold.isReleased !== false;
+    if (!this.#interrupted.has(name)) return true;
+    await this.#engine.evict(name, hold.token, 0);
+    return false;
   }
 
   async #holdOf(name: string): Promise<Hold | undefined> {

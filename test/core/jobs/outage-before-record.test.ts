@@ -110,3 +110,25 @@ for (const retryFailed of [false, true]) {
     });
   }
 }
+
+test("a run does not rely on a former holder's late claim, which that holder then withdraws", async () => {
+  const { clock, join } = createWorld();
+  const [former, successor, third] = [await join(), await join(), await join()];
+  const request = successor.store.request.bind(successor.store);
+  let late;
+  successor.store.request = async (sent) => {
+    if (late === undefined && sent.name.includes('"86400000@')) {
+      late = { ...sent, requestId: "late", client: { ...sent.client, clientId: "former" } };
+      await former.store.request(late);
+      clock.after(10_000, () => void former.store.withdraw(late.name, late.requestId));
+    }
+    return await request(sent);
+  };
+  const statuses = [];
+  for (const { locks } of [successor, third]) {
+    const result = track(locks.oncePer("job", { period: "1d" }, () => {}));
+    await clock.advance(60_000);
+    statuses.push(result.value.status);
+  }
+  assert.deepEqual(statuses, ["ran", "done"]);
+});
