@@ -45,5 +45,8 @@ test("an idle manager reports the refusal of the application's client", async (t
       await reopened?.close();
     }
   };
-  await Promise.all(Object.entries(CLIENTS).map(check));
+  const checks = Object.entries(CLIENTS).map(check);
+  // If the server stopped at the first failure, the other client would try to reconnect forever.
+  await Promise.allSettled(checks);
+  await Promise.all(checks);
 });
