@@ -18,6 +18,7 @@ const CLIENTS = {
 };
 /** With this lease, two seconds without a response are an outage. */
 const SHORT_WAIT = { ttlMs: 1_000, waitMs: 100 };
+const IDLE_MS = 2_100;
 
 test("an idle manager reports the refusal of the application's client", async (t) => {
   const server = await startRedis();
@@ -31,10 +32,11 @@ test("an idle manager reports the refusal of the application's client", async (t
     let reopened;
     try {
       await proxy.close();
-      await sleep(2_100);
+      await sleep(IDLE_MS);
       await assert.rejects(locks.acquire("free", SHORT_WAIT), { code: "ENGINE_UNAVAILABLE" }, driver);
       reopened = await startFaultProxy(server.port, undefined, proxy.port);
-      await new Promise((resolve) => client.once("ready", resolve));
+      // Timeouts that follow each other within a second add up to one outage, and the client can reconnect sooner.
+      await Promise.all([new Promise((resolve) => client.once("ready", resolve)), sleep(IDLE_MS)]);
       reopened.set({ delayMs: 100 });
       reopened.reset();
       await assert.rejects(locks.acquire("busy", SHORT_WAIT), { code: "LOCK_TIMEOUT" }, driver);
