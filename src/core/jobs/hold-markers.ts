@@ -14,19 +14,22 @@ const LEASE_MS = 30_000;
 
 type Hold = Queue[number] & { readonly token: bigint };
 
-export function markersOf(engine: Engine): Markers {
+/** Whether the store confirms that the caller still holds the lock that serializes its writes. */
+type ConfirmLock = () => Promise<boolean>;
+
+export function markersOf(engine: Engine, confirmLock: ConfirmLock = async () => false): Markers {
   if (engine.markers !== undefined) return engine.markers;
-  if (engine.traits.minHold) return new HoldMarkers(engine);
+  if (engine.traits.minHold) return new HoldMarkers(engine, confirmLock);
   throw new NotSupportedError(`the ${engine.traits.engine} engine does not support scheduled jobs`);
 }
 
 class HoldMarkers implements Markers {
   readonly #engine: Engine;
-  /** The names whose request has failed. It may have been granted, and the engine withdraws it in the background. */
-  readonly #interrupted = new Set<string>();
+  readonly #confirmLock: ConfirmLock;
 
-  constructor(engine: Engine) {
+  constructor(engine: Engine, confirmLock: ConfirmLock) {
     this.#engine = engine;
+    this.#confirmLock = confirmLock;
   }
 
   async set(name: string, minHoldMs: number, client: Client): Promise<void> {
@@ -47,15 +50,9 @@ class HoldMarkers implements Markers {
       steal: false,
       isInner: true,
     } as const;
-    const grant = await this.#engine.request(spec).catch((error: unknown) => {
-      this.#interrupted.add(name);
-      throw error;
-    });
-    if (grant !== null) {
-      this.#interrupted.delete(name);
-      return await grant.release();
-    }
-    if (!(await this.#keepsExisting(name, client)))
+    const grant = await this.#engine.request(spec);
+    if (grant !== null) return await grant.release();
+    if (!(await this.#keepsExisting(name)))
       throw new EngineUnavailableError("the store did not accept the job's record");
   }
 
@@ -70,14 +67,15 @@ class HoldMarkers implements Markers {
     }
   }
 
-  /** Whether the marker that has refused a write will stay. Until it is released, its writer may withdraw it. */
-  async #keepsExisting(name: string, client: Client): Promise<boolean> {
+  /**
+   * Whether the marker that has refused a write will stay. It can come from a request that has failed, which its engine
+   * withdraws in the background, so the lock's holder evicts it and writes another.
+   */
+  async #keepsExisting(name: string): Promise<boolean> {
     const hold = await this.#holdOf(name);
     if (hold === undefined) return false;
-    const isOwn = hold.client.clientId === client.clientId && hold.client.pid === client.pid;
-    // Another's marker is never replaced: a stale holder that failed halfway would erase its successor's record.
-    if (!isOwn) return hold.isReleased !== false;
-    if (!this.#interrupted.has(name)) return true;
+    // The confirmation follows the read, and so proves that the marker is not a successor's.
+    if (!(await this.#confirmLock())) return hold.isReleased !== false;
     await this.#engine.evict(name, hold.token, 0);
     return false;
   }

@@ -88,6 +88,7 @@ export class JobRun {
   /** Settles the call when `storeWaitMs` ends, while the cleanup continues. */
   readonly #early = Promise.withResolvers<JobResult<unknown>>();
   #earlyAlarm: Alarm | undefined;
+  #lock: HeldLock | undefined;
 
   constructor(requests: Requests, name: string, occurrence: Occurrence) {
     this.period = occurrence.period;
@@ -96,7 +97,8 @@ export class JobRun {
     this.#occurrence = occurrence;
     this.#calledAtMs = requests.clock.wallMs();
     this.#id = occurrence.id;
-    this.#records = new JobRecords(markersOf(requests.engine), name);
+    const markers = markersOf(requests.engine, () => confirmsHeld(this.#lock));
+    this.#records = new JobRecords(markers, name);
   }
 
   async status(): Promise<JobStatus> {
@@ -263,6 +265,7 @@ export class JobRun {
 
   async #run<T>(run: LockedRun, resolved: ResolvedRequest, attempt: JobAttempt<T>): Promise<JobResult<Awaited<T>>> {
     this.#enter("preparing");
+    this.#lock = run.lock;
     const recorder = await this.#prepareInTime(run, resolved, attempt);
     if (!(recorder instanceof RunRecorder)) {
       this.#enter("settled");
@@ -414,6 +417,15 @@ export function isSkipped<T>(
 async function checkHeld({ lock, hold }: LockedRun): Promise<void> {
   await hold.refresh(undefined);
   lock.assertHeld();
+}
+
+/** Asks the store, because a lock that was evicted still seems held until its next renewal. */
+async function confirmsHeld(lock: HeldLock | undefined): Promise<boolean> {
+  if (lock === undefined || !lock.isHeld()) return false;
+  return await lock.renew().then(
+    () => true,
+    () => false,
+  );
 }
 
 /**

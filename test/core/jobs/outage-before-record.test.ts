@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JobRecords } from "../../../src/core/jobs/job-records.ts";
+import { internals } from "../../../src/core/locks/manager/internals.ts";
 import { EngineUnavailableError } from "../../../src/index.ts";
 import { createWorld, track, watchWarnings } from "../unreliable-store.ts";
 
@@ -132,3 +133,67 @@ test("a run does not rely on a former holder's late claim, which that holder the
   }
   assert.deepEqual(statuses, ["ran", "done"]);
 });
+
+for (const writer of ["another process", "an earlier call of this process"]) {
+  test(`a job with a short lease runs at once after the late claim of ${writer}`, async () => {
+    const { clock, join } = createWorld();
+    const [former, successor, third] = [await join(), await join(), await join()];
+    const request = successor.store.request.bind(successor.store);
+    let late;
+    successor.store.request = async (sent) => {
+      if (late === undefined && sent.name.includes('"86400000@')) {
+        const client = writer === "another process" ? { ...sent.client, clientId: "former" } : sent.client;
+        late = { ...sent, requestId: "late", client };
+        await former.store.request(late);
+      }
+      return await request(sent);
+    };
+    const options = { period: "1d", ttlMs: 10_000 };
+    const first = track(successor.locks.oncePer("job", options, () => {}));
+    await clock.advance(1_000);
+    assert.equal(first.value?.status, "ran");
+    await former.store.withdraw(late.name, late.requestId);
+    const second = track(third.locks.oncePer("job", options, () => {}));
+    await clock.advance(1_000);
+    assert.equal(second.value.status, "done");
+  });
+}
+
+for (const loss of ["has expired", "was evicted"]) {
+  test(`the retry of a run whose lock ${loss} leaves the claim of a later call in its process`, async (t) => {
+    const { clock, join } = createWorld();
+    const [{ locks, link }, other] = [await join(), await join()];
+    const { engine } = internals.get(locks);
+    const request = engine.request.bind(engine);
+    const delivery = Promise.withResolvers();
+    let claims = 0;
+    t.mock.method(engine, "request", async (spec, signal) => {
+      const claim = spec.name.includes('"86400000@') ? ++claims : 0;
+      if (claim === 1) throw new EngineUnavailableError("the request was lost");
+      if (claim === 2) await delivery.promise;
+      return await request(spec, signal);
+    });
+    const runs = [];
+    const run = (manager, label) => track(manager.oncePer("job", { period: "1d" }, () => runs.push(label)));
+    const first = run(locks, "first");
+    await clock.advance(1_000);
+    // The holder is not told of the eviction.
+    link.isDown = true;
+    if (loss === "was evicted") {
+      const { engine: operator } = internals.get(other.locks);
+      const [{ token }] = await operator.inspect("job");
+      await operator.evict("job", token, 0);
+    }
+    await clock.advance(loss === "was evicted" ? 100 : 60_000);
+    link.isDown = false;
+    run(locks, "second");
+    await clock.advance(1_000);
+    const { sinceMs } = await other.locks.jobStatus("job", { period: "1d" });
+    delivery.resolve();
+    await clock.advance(60_000);
+    const third = run(other.locks, "third");
+    await clock.advance(60_000);
+    assert.equal(third.value.sinceMs, sinceMs);
+    assert.deepEqual([runs, first.status], [["second"], "LOCK_LOST"]);
+  });
+}
