@@ -171,37 +171,76 @@ export function specialCases(postgresUrl, mariadbUrl) {
 
   describe("PostgreSQL: a rollback of Sequelize does not reach an earlier savepoint of the same name", () => {
     const giveUp = () => Promise.reject(new Error("the application gives up"));
-    const programs = {
-      "after it has failed to set its own": (tx, nest, insert) =>
-        nest(tx, async (outer) => {
-          await insert(outer, 1).catch(() => {});
-          await nest(outer, () => {});
-        }),
-      async "after a sibling has removed its own"(tx, nest) {
-        const nested = Promise.withResolvers();
-        const first = nest(tx, () => nested.promise.then(giveUp));
-        await nest(tx, async (second) => {
-          await nest(second, () => {});
-          nested.resolve();
-          await first;
-        });
-      },
-    };
-    for (const [title, program] of Object.entries(programs)) {
-      test(title, async (t) => {
-        const { db, forms, insert, take } = await setUp(t, postgresUrl, "postgres", sequelize);
-        const nest = (transaction, work) => db.transaction({ transaction }, work);
-        t.mock.method(console, "warn", () => {});
-        for (const form of forms) {
-          const call = form(async (tx) => {
-            await nest(tx, (earlier) => insert(earlier, 1));
-            await program(tx, nest, insert).catch(() => {});
-          });
-          await assert.rejects(call, (error) => error.original.code === "25P02" && !error.mayHaveCommitted);
-          assert.deepEqual(await take(), []);
-        }
-      });
+    const isAborted = (error) => error.original.code === "25P02" && !error.mayHaveCommitted;
+
+    async function setUpSavepoints(t) {
+      const subject = await setUp(t, postgresUrl, "postgres", sequelize);
+      t.mock.method(console, "warn", () => {});
+      const nest = (transaction, work) => subject.db.transaction({ transaction }, work);
+      /** Sequelize renames `savepoint` after a child that the server has refused. */
+      async function failToNest(savepoint) {
+        await subject.insert(savepoint, 1).catch(() => {});
+        await nest(savepoint, () => {});
+      }
+      return { ...subject, nest, failToNest };
     }
+
+    test("after a nested one could not be set", async (t) => {
+      const { forms, insert, take, nest, failToNest } = await setUpSavepoints(t);
+      for (const form of forms) {
+        await form(async (tx) => {
+          await nest(tx, (earlier) => insert(earlier, 1));
+          const failing = nest(tx, (later) => insert(later, 2).then(() => failToNest(later)));
+          await assert.rejects(failing, isAborted);
+          await insert(tx, 3);
+        });
+        assert.deepEqual(await take(), [1, 3]);
+      }
+    });
+
+    test("after a sibling has removed its own", async (t) => {
+      const { forms, insert, take, nest } = await setUpSavepoints(t);
+      for (const form of forms) {
+        const call = form(async (tx) => {
+          await nest(tx, (earlier) => insert(earlier, 1));
+          const nested = Promise.withResolvers();
+          const first = nest(tx, () => nested.promise.then(giveUp));
+          const second = nest(tx, async (savepoint) => {
+            await nest(savepoint, () => {});
+            nested.resolve();
+            await first;
+          });
+          await assert.rejects(second, /gives up/);
+        });
+        await assert.rejects(call, isAborted);
+        assert.deepEqual(await take(), []);
+      }
+    });
+
+    test("and the parent of such siblings can still roll back", async (t) => {
+      const { forms, insert, take, nest } = await setUpSavepoints(t);
+      for (const form of forms) {
+        await form(async (tx) => {
+          const insertAll = (batch) =>
+            nest(tx, (parent) => Promise.all(batch.map((n) => nest(parent, (item) => insert(item, n)))));
+          await insertAll([1, 2]);
+          await assert.rejects(insertAll([1, 3]), { name: "SequelizeUniqueConstraintError" });
+          await insertAll([4, 5]);
+        });
+        assert.deepEqual(await take(), [1, 2, 4, 5]);
+      }
+    });
+
+    test("if the call is itself a savepoint", async (t) => {
+      const { db, insert, take, nest, failToNest } = await setUpSavepoints(t);
+      const outer = db.transaction(async (transaction) => {
+        await nest(transaction, (earlier) => insert(earlier, 1));
+        await assert.rejects(adapters.sequelize(db, { transaction }).transaction(failToNest), isAborted);
+        await insert(transaction, 2);
+      });
+      await assert.rejects(outer, isAborted);
+      assert.deepEqual(await take(), []);
+    });
   });
 
   test("PostgreSQL: an error that a subscriber of TypeORM ignores before the commit rejects the call", async (t) => {

@@ -174,7 +174,11 @@ export const adapters = {
       name,
       begin: (body) =>
         (level === undefined ? db.transaction() : db.transaction().setIsolationLevel(level)).execute(body),
-      query: (tx, text, values) => tx.executeQuery(asKyselyQuery(text, values) as never),
+      query(tx, text, values) {
+        // Before Kysely 0.24, only the executor has that method.
+        const executor = tx.executeQuery === undefined ? (tx as Tx & { getExecutor(): Tx }).getExecutor() : tx;
+        return executor.executeQuery(asKyselyQuery(text, values) as never);
+      },
       hasServer: name() !== undefined && pool instanceof EventEmitter,
     });
   },

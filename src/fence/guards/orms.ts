@@ -21,7 +21,12 @@ interface SequelizeTransaction {
   readonly finished?: string;
   readonly parent?: SequelizeTransaction;
   readonly savepoints: SequelizeTransaction[];
-  readonly sequelize: { readonly constructor: { readonly _cls?: { get(key: string): unknown } } };
+  readonly sequelize: { readonly constructor: SequelizeClass };
+}
+
+interface SequelizeClass {
+  readonly _cls?: { get(key: string): unknown };
+  readonly version?: string;
 }
 
 /** Resolves to undefined for an object of any other library, and for a mock. */
@@ -30,12 +35,23 @@ export async function guardOrm(tx: object, scope: TransactionScope): Promise<Gua
   if ("nestedIndex" in tx && "client" in Object(session)) return guardDrizzle(tx as never, scope);
   if (isTransaction === true && "getExecutor" in tx) return await guardKysely(tx as KyselyTransaction, scope);
   if (isTransaction === true && (client as { transacting?: unknown } | undefined)?.transacting === true)
-    return guardKnex(tx, client as object, scope, await isOnServer(tx));
+    return knexUsesBluebird(client as object)
+      ? undefined
+      : guardKnex(tx, client as object, scope, await isOnServer(tx));
   if ("databaseConnection" in Object(queryRunner) && "transactionDepth" in Object(queryRunner))
     return guardTypeorm(tx, queryRunner as QueryRunner, scope, await isOnServer(tx));
   if (Array.isArray(savepoints) && hasMethods(sequelize, ["query"]) && "connection" in tx)
     return guardSequelize(tx as never, scope, await isOnServer(tx));
   return undefined;
+}
+
+/**
+ * True up to Knex 0.20.10. Such a library cannot be guarded: it calls Bluebird's methods on the results that a guard
+ * replaces, and Bluebird runs the handlers of different transactions in one async context.
+ */
+function knexUsesBluebird(client: { acquireConnection?(): unknown }): boolean {
+  // The client of a transaction only returns a promise of the connection that it already has.
+  return hasMethods(client.acquireConnection?.(), ["tap"]);
 }
 
 /** Drizzle sends its COMMIT through `tx`, so the callback receives a copy whose session has a guarded client. */
@@ -139,8 +155,13 @@ async function admitUnlessEnding(
 }
 
 /** Sequelize accepts statements until it sends its COMMIT or ROLLBACK. They all pass the instance's `query`. */
-function guardSequelize(tx: SequelizeTransaction, scope: TransactionScope, hasServer: boolean): Guard {
+function guardSequelize(tx: SequelizeTransaction, scope: TransactionScope, hasServer: boolean): Guard | undefined {
   const { sequelize } = tx;
+  const stack = new SavepointStack();
+  if (tx.parent) stack.confine(tx as never);
+  endSavepointsWith(tx, tx, scope, stack);
+  // Earlier versions use Bluebird; see `knexUsesBluebird`.
+  if (Number.parseInt(sequelize.constructor.version ?? "") < 6) return undefined;
   const belongs = (transaction: unknown): boolean =>
     Boolean(transaction) && (transaction === tx || belongs((transaction as SequelizeTransaction).parent));
   const remove = intercept(sequelize, "query", (proceed, [statement, options]) => {
@@ -151,7 +172,6 @@ function guardSequelize(tx: SequelizeTransaction, scope: TransactionScope, hasSe
       : proceed();
   });
   scope.fate.commit = "unsent";
-  endSavepointsWith(tx, tx, scope, new SavepointStack());
   // With `useCLS`, statements find their transaction in the async context. If Sequelize removed it there after a
   // rollback, the callback's later statements would commit separately. Commit hooks rely on that removal.
   if ("_clearCls" in tx) intercept(tx, "_clearCls", (proceed) => (tx.finished === "rollback" ? undefined : proceed()));
@@ -171,7 +191,7 @@ function endSavepointsWith(
       scope.close("ended");
       scope.assertOpen();
     }
-    stack.confine(savepoint as SequelizeSavepoint);
+    stack.confineWhenSet(savepoint as SequelizeSavepoint);
     let finished: string | undefined;
     Object.defineProperty(savepoint, "finished", {
       configurable: true,

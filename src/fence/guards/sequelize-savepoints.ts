@@ -11,12 +11,14 @@ const MISSING_NAME = "holdfast_missing";
 export interface SequelizeSavepoint {
   name: string;
   finished?: string;
+  readonly parent: { name: string };
 }
 
 interface Entry {
   readonly name: string;
-  /** The order in which the savepoints were created. */
+  /** The order in which the savepoints were set. */
   readonly position: number;
+  hasFailed: boolean;
 }
 
 /** The savepoints that exist in one transaction. */
@@ -24,34 +26,54 @@ export class SavepointStack {
   #entries: Entry[] = [];
   #created = 0;
 
-  /** Keeps the rollback of `savepoint` from undoing what preceded it. */
-  confine(savepoint: SequelizeSavepoint): void {
-    const position = this.#created++;
-    let isSet = false;
+  /** Like `confine`, for a savepoint that Sequelize is about to set. */
+  confineWhenSet(savepoint: SequelizeSavepoint): void {
     intercept(savepoint, "begin", async (proceed) => {
-      const entry = { name: savepoint.name, position };
-      this.#entries.push(entry);
+      const entry = this.confine(savepoint);
       try {
-        const result = await proceed();
-        isSet = true;
-        return result;
+        return await proceed();
       } catch (error) {
-        this.#entries = this.#entries.filter((each) => each !== entry);
+        entry.hasFailed = true;
         throw error;
       }
     });
-    intercept(savepoint, "rollback", async (proceed) => {
-      if (!isSet) return void (savepoint.finished = "rollback");
-      // Sequelize refuses to roll back a savepoint that has finished.
-      if (savepoint.finished === undefined) this.#noteRollback(savepoint, position);
-      return await proceed();
-    });
   }
 
-  #noteRollback(savepoint: SequelizeSavepoint, position: number): void {
-    const target = this.#entries.findLast(({ name }) => name === savepoint.name);
-    if (target === undefined) return;
-    if (target.position < position) savepoint.name = MISSING_NAME;
-    else this.#entries.length = this.#entries.lastIndexOf(target) + 1;
+  /** Keeps the rollback of `savepoint` from undoing what preceded it. */
+  confine(savepoint: SequelizeSavepoint): Entry {
+    const own = { name: savepoint.name, position: this.#created++, hasFailed: false };
+    this.#entries.push(own);
+    // Not async, because callers of Sequelize 5 expect its Bluebird promise.
+    intercept(savepoint, "rollback", (proceed) => {
+      // Sequelize refuses to roll back a savepoint that has finished.
+      if (savepoint.finished !== undefined) return proceed();
+      if (!own.hasFailed) return this.#rollBack(savepoint, own, proceed);
+      savepoint.finished = "rollback";
+      return Promise.resolve();
+    });
+    return own;
+  }
+
+  #rollBack(savepoint: SequelizeSavepoint, own: Entry, proceed: () => unknown): unknown {
+    const { name, parent } = savepoint;
+    const target = this.#targetOf(name, own);
+    if (target !== undefined) this.#entries.length = this.#entries.indexOf(target) + 1;
+    savepoint.name = target?.name ?? MISSING_NAME;
+    const result = proceed();
+    // Sequelize has copied the name to the parent, whose own rollback may still be possible.
+    if (parent.name === MISSING_NAME) parent.name = name;
+    return result;
+  }
+
+  /** The savepoint called `name`. If that precedes `own`, the name under which `own` was set is used instead. */
+  #targetOf(name: string, own: Entry): Entry | undefined {
+    const named = this.#find(name);
+    if (named === undefined || named.position >= own.position) return named;
+    const fallback = this.#find(own.name);
+    return fallback !== undefined && fallback.position >= own.position ? fallback : undefined;
+  }
+
+  #find(name: string): Entry | undefined {
+    return this.#entries.findLast((entry) => entry.name === name && !entry.hasFailed);
   }
 }
