@@ -60,6 +60,17 @@ function reordering(url, dialect) {
   return { ...subject, query };
 }
 
+/** Refuses the first rollback to a savepoint, as if another statement were running. */
+function refusingOneCheck(url, dialect) {
+  const subject = handwritten(url, dialect);
+  let checks = 0;
+  async function query(tx, text, values) {
+    if (text.includes("ROLLBACK TO") && checks++ === 0) throw new Error("another statement is running");
+    return await subject.query(tx, text, values);
+  }
+  return { ...subject, query };
+}
+
 /** `open` opens postgres.js. */
 export function cursorCases(url, open) {
   test("postgres.js: a lost lock closes a cursor whose reader hangs", async (t) => {
@@ -161,22 +172,26 @@ export function specialCases(postgresUrl, mariadbUrl, createDatabase) {
       await forms[0]((tx) => insert(tx, 3));
     });
 
-    test(`${dialect}: a library that reorders statements cannot hide a write that the callback has committed`, async (t) => {
-      const { forms, query, table, insert, take } = await setUp(t, url, dialect, reordering);
-      const locks = await connect("memory:");
-      t.after(() => locks.close());
-      const call = forms[0](async (tx, lock) => {
-        await query(tx, "ROLLBACK", []);
-        await insert(tx, 1);
-        await query(tx, "BEGIN", []);
-        await locks.request(table, { steal: true }, () => {});
-        await eventually(20_000, "the loss of the lock", () => lock.signal.aborted);
+    for (const [habit, library] of [
+      ["reorders statements", reordering],
+      ["refuses a check", refusingOneCheck],
+    ])
+      test(`${dialect}: a library that ${habit} cannot hide a write that the callback has committed`, async (t) => {
+        const { forms, query, table, insert, take } = await setUp(t, url, dialect, library);
+        const locks = await connect("memory:");
+        t.after(() => locks.close());
+        const call = forms[0](async (tx, lock) => {
+          await query(tx, "ROLLBACK", []);
+          await insert(tx, 1);
+          await query(tx, "BEGIN", []);
+          await locks.request(table, { steal: true }, () => {});
+          await eventually(20_000, "the loss of the lock", () => lock.signal.aborted);
+        });
+        const error = await call.then(assert.fail, (each) => each);
+        const stored = await take();
+        assert.deepEqual(stored, dialect === "postgres" ? [1] : []);
+        if (stored.length > 0) assert.equal(error.mayHaveCommitted, true);
       });
-      const error = await call.then(assert.fail, (each) => each);
-      const stored = await take();
-      assert.deepEqual(stored, dialect === "postgres" ? [1] : []);
-      if (stored.length > 0) assert.equal(error.mayHaveCommitted, true);
-    });
 
     test(`${dialect}: a library that refuses concurrent statements rolls back, and its session still commits`, async (t) => {
       const { forms, pool, insert, take } = await setUp(t, url, dialect, oneAtATime);

@@ -108,7 +108,8 @@ export class Seal {
     const oldId = this.#id;
     this.#id = nextId++;
     const [isSame, failure] = await Promise.all([check, ...steps.map((step) => this.#try(step))]);
-    if (failure !== undefined) this.#id = oldId;
+    // The new seal stands for the old one only if the check has found that.
+    if (!isSame || failure !== undefined) this.#id = oldId;
     // A library can refuse a statement while another runs.
     if (isSame && failure !== undefined) for (const step of steps) await this.#try(step);
     await this.#try("abort");
