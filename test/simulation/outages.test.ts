@@ -72,6 +72,19 @@ const EXAMPLES = {
     redlockWorld(),
     { storeWaitMs: 1_000, oneWayMs: 13, steps: [9, 3_000].map((waitMs) => ({ ...busy, waitMs })) },
   ],
+  "a Redlock client that is blocked while it reconnects reports no outage": [
+    redlockWorld(),
+    {
+      seed: 3,
+      oneWayMs: 40,
+      steps: [
+        fault("reset", 1_000, 10_000),
+        { do: "acquire", isBusy: false, waitMs: 1_001, afterMs: 31 },
+        fault("block", 8_000, 12),
+        { do: "acquire", isBusy: false, waitMs: 12_000, afterMs: 0 },
+      ],
+    },
+  ],
   "a Redlock request does not take its own unanswered votes for a holder": [
     redlockWorld(),
     {

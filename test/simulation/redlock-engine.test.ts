@@ -91,3 +91,16 @@ test("processes that arrive more than a round trip apart are served in order", a
     assert.equal(grants.map(({ process }) => /\d/.exec(process)[0]).join(), "0,3,1,2");
   }
 });
+
+test("a client that has missed an admission does not report a quarantine", async () => {
+  const program: Program = {
+    seed: 2_410_185,
+    setup: { leases: "default" },
+    weather: FAIR_WEATHER,
+    steps: [
+      { atMs: 5_315, do: "restart", server: 1, ms: 798 },
+      { ...LOCK, atMs: 50_818, client: 2, name: 1, holdMs: 3, waitMs: 11 },
+    ],
+  };
+  assert.deepEqual((await play(program, redlockWorld())).complaints, []);
+});

@@ -3,7 +3,7 @@ import { PASSWORD_ADVICE } from "../../config/parameters.ts";
 import { withPlaintextAdvice, withTlsAdvice } from "../../clients/redis/errors.ts";
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { ConfigError, EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import { markTemporary, temporaryConditionOf, temporaryError } from "../../runtime/temporary-condition.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { warn } from "../../runtime/warning.ts";
@@ -17,6 +17,8 @@ import { quarantineMs, type Settings } from "./options.ts";
 const RECONNECT_MS = 2_000;
 /** While the engine is in use: how often clocks are read and nodes without a vote are checked. */
 const WATCH_MS = 1_000;
+/** A watch that is later than this indicates a blocked event loop. */
+const LATE_MS = 250;
 /** Once a majority is connected, how long `connect` waits for the others. */
 const STRAGGLER_MS = 200;
 
@@ -38,6 +40,8 @@ export class NodeGroup {
   readonly #onQuorum = new Set<() => void>();
   readonly #warned = new Set<string>();
   #watch: Alarm | undefined;
+  /** The end of the last block of the event loop. Monotonic. */
+  #resumedAtMs = -Infinity;
   #users = 0;
   #closed = false;
 
@@ -120,7 +124,10 @@ export class NodeGroup {
 
   /** Whether a failure at `failedAtMs` may be due to stale connections that are still being replaced. */
   mayRecover(failedAtMs: number): boolean {
-    if (this.#closed || this.clock.monotonicMs() - failedAtMs > RECONNECT_MS) return false;
+    // A blocked client cannot reconnect, so the allowance starts again when it resumes.
+    this.#noteBlock();
+    const sinceMs = Math.max(failedAtMs, this.#resumedAtMs);
+    if (this.#closed || this.clock.monotonicMs() - sinceMs > RECONNECT_MS) return false;
     return this.nodes.filter((node) => !node.connection.isDown).length >= this.settings.quorum;
   }
 
@@ -229,6 +236,9 @@ export class NodeGroup {
       if (stuck !== undefined) this.#warn(stuck);
       const obstacles = [...new Set([stuck, this.#membershipProblem()?.message])].filter((each) => each !== undefined);
       if (obstacles.length > 0) return { message: obstacles.join(". "), passes: false };
+      // A node that may vote also refuses a client whose list of members is old. Only its record shows the cause.
+      const unread = here.filter((node) => node.isOutdated);
+      if (voting.length + unread.length >= quorum) return { message: NOT_ANSWERED, passes: true };
       const leftSeconds = Math.ceil(Math.max(0, readyAtMs - now) / 1_000);
       const what = `${voting.length} of ${nodes} nodes may vote and ${quorum} are required`;
       const why = "the others have just started and may have lost locks that are still held";
@@ -337,7 +347,13 @@ export class NodeGroup {
     if (this.nodes.some((node) => node.connected && !node.hasVote)) void this.#admission.check();
   }
 
+  #noteBlock(): void {
+    const now = this.clock.monotonicMs();
+    if (this.#watch !== undefined && now - this.#watch.atMs > LATE_MS) this.#resumedAtMs = now;
+  }
+
   #watchNodes(): void {
+    this.#noteBlock();
     this.#watch = undefined;
     if (this.#closed || !this.isActive) return;
     const now = this.clock.monotonicMs();
