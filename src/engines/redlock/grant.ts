@@ -11,6 +11,7 @@ import type { NodeGroup } from "./node-group.ts";
 import type { RenewalResult, Renewals } from "./renew.ts";
 import { releaseVotes } from "./release.ts";
 import { checkTtl, nodeLeaseMs } from "./options.ts";
+import { ReconnectAllowance } from "./reconnect-allowance.ts";
 
 export interface GrantParts {
   readonly group: NodeGroup;
@@ -139,8 +140,8 @@ export class RedlockGrant extends BaseGrant implements Grant {
       if (this.loss !== undefined) throw error;
       // A driver may fail its commands before it reports the end of the connection.
       await group.change(1);
-      const failedAtMs = group.clock.monotonicMs();
-      while (!group.hasQuorum() && group.mayRecover(failedAtMs) && this.#running()) await group.change(20);
+      const allowance = new ReconnectAllowance(group.clock);
+      while (!group.hasQuorum() && group.mayRecover(allowance) && this.#running()) await group.change(20);
       await this.#renewOnce(ttlMs);
     }
   }

@@ -9,6 +9,7 @@ import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { lockKey, NODE_KEY, TRANSFER } from "./scripts.ts";
+import { ReconnectAllowance } from "./reconnect-allowance.ts";
 
 export interface Transfer {
   readonly name: string;
@@ -60,11 +61,11 @@ export function isHandedOverId(requestId: string): boolean {
 
 /** One round trip, repeated while too few nodes respond. Never rejects. */
 export async function transfer(group: NodeGroup, passing: Transfer): Promise<TransferResult> {
-  const startMs = group.clock.monotonicMs();
+  const allowance = new ReconnectAllowance(group.clock);
   const backoff = new Backoff(group.clock, 20, 500);
   for (let rounds = 1; ; rounds++) {
     const passed = await round(group, passing);
-    if (passed.state !== "silent" || (rounds >= MIN_ROUNDS && !group.mayRecover(startMs))) return passed;
+    if (passed.state !== "silent" || (!group.mayRecover(allowance) && rounds >= MIN_ROUNDS)) return passed;
     await group.change(backoff.next());
   }
 }

@@ -12,13 +12,10 @@ import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership/membership-check.ts";
 import { RedlockNode, type Server } from "./node.ts";
 import { quarantineMs, type Settings } from "./options.ts";
+import { RECONNECT_MS, type ReconnectAllowance } from "./reconnect-allowance.ts";
 
-/** Allowance for replacing a stale connection. */
-const RECONNECT_MS = 2_000;
 /** While the engine is in use: how often clocks are read and nodes without a vote are checked. */
 const WATCH_MS = 1_000;
-/** A watch that is later than this indicates a blocked event loop. */
-const LATE_MS = 250;
 /** Once a majority is connected, how long `connect` waits for the others. */
 const STRAGGLER_MS = 200;
 
@@ -40,8 +37,6 @@ export class NodeGroup {
   readonly #onQuorum = new Set<() => void>();
   readonly #warned = new Set<string>();
   #watch: Alarm | undefined;
-  /** The end of the last block of the event loop. Monotonic. */
-  #resumedAtMs = -Infinity;
   #users = 0;
   #closed = false;
 
@@ -122,12 +117,9 @@ export class NodeGroup {
     }
   }
 
-  /** Whether a failure at `failedAtMs` may be due to stale connections that are still being replaced. */
-  mayRecover(failedAtMs: number): boolean {
-    // A blocked client cannot reconnect, so the allowance starts again when it resumes.
-    this.#noteBlock();
-    const sinceMs = Math.max(failedAtMs, this.#resumedAtMs);
-    if (this.#closed || this.clock.monotonicMs() - sinceMs > RECONNECT_MS) return false;
+  /** Whether a failure may be due to stale connections that are still being replaced. */
+  mayRecover(allowance: ReconnectAllowance): boolean {
+    if (this.#closed || !allowance.check()) return false;
     return this.nodes.filter((node) => !node.connection.isDown).length >= this.settings.quorum;
   }
 
@@ -347,13 +339,7 @@ export class NodeGroup {
     if (this.nodes.some((node) => node.connected && !node.hasVote)) void this.#admission.check();
   }
 
-  #noteBlock(): void {
-    const now = this.clock.monotonicMs();
-    if (this.#watch !== undefined && now - this.#watch.atMs > LATE_MS) this.#resumedAtMs = now;
-  }
-
   #watchNodes(): void {
-    this.#noteBlock();
     this.#watch = undefined;
     if (this.#closed || !this.isActive) return;
     const now = this.clock.monotonicMs();

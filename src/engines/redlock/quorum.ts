@@ -3,6 +3,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
+import { ReconnectAllowance } from "./reconnect-allowance.ts";
 
 /**
  * Runs `ask`, which must be idempotent, on every node and resolves to the responses. It is repeated while stale
@@ -11,7 +12,7 @@ import type { RedlockNode } from "./node.ts";
 export async function sendToQuorum<T>(group: NodeGroup, ask: (node: RedlockNode) => Promise<T>): Promise<T[]> {
   const { nodes, settings, clock } = group;
   const backoff = new Backoff(clock, 20, 500);
-  let failedAtMs: number | undefined;
+  let allowance: ReconnectAllowance | undefined;
   group.enter();
   try {
     for (;;) {
@@ -21,8 +22,8 @@ export async function sendToQuorum<T>(group: NodeGroup, ask: (node: RedlockNode)
       if (responses.length >= settings.quorum) return responses;
       const error = await group.configError();
       if (error !== undefined) throw error;
-      failedAtMs ??= clock.monotonicMs();
-      if (!group.mayRecover(failedAtMs)) {
+      allowance ??= new ReconnectAllowance(clock);
+      if (!group.mayRecover(allowance)) {
         const reasons = results.flatMap((result, index) =>
           result.status === "rejected" ? [`${nodes[index]?.address}: ${(result.reason as Error).message}`] : [],
         );

@@ -11,6 +11,7 @@ import { outlasts } from "../../core/contract/wait-policy.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { QuorumAttempt, type AttemptResult } from "./acquire.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
+import { ReconnectAllowance } from "./reconnect-allowance.ts";
 import { Claim } from "./reserve.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
 import type { LocalQueue, LocalRequest } from "./wait.ts";
@@ -82,7 +83,8 @@ export class Acquisition {
   #splitTries = 0;
   #ownVoteTries = 0;
   #slowTries = 0;
-  #silentSinceMs: number | undefined;
+  /** That of a request without a queue. */
+  #allowance: ReconnectAllowance | undefined;
   /**
    * Resolves when a majority has dropped the votes of the attempts that got no response, or of the previous holder in
    * this process.
@@ -131,7 +133,7 @@ export class Acquisition {
       this.#contended = true;
       await this.#turn(queue, request);
       // The request ahead may have left before any response, and only an attempt shows that the nodes respond.
-      if (queue.outageSinceMs !== undefined) this.#silentTries = SILENT_TRIES;
+      if (queue.allowance !== undefined) this.#silentTries = SILENT_TRIES;
       else if (queue.isConfirmed) await this.#listen(queue, request);
     }
     for (;;) {
@@ -147,7 +149,7 @@ export class Acquisition {
         await this.#pause(this.#splitPauseMs());
         continue;
       }
-      if (queue.outageSinceMs !== undefined) endEpisode(this.#parts.engine);
+      if (queue.allowance !== undefined) endEpisode(this.#parts.engine);
       queue.confirm();
       if (outcome instanceof RedlockGrant) return outcome;
       this.#silentTries = 0;
@@ -300,12 +302,15 @@ export class Acquisition {
     const { message, passes } = group.outage(why);
     if (passes && configError === undefined) {
       if (queue === undefined) throw new EngineUnavailableError(message);
-      queue.outageSinceMs = undefined;
+      queue.allowance = undefined;
       await this.#orAborted(group.changeWithQuorum(1_000));
       return;
     }
-    const sinceMs = queue === undefined ? (this.#silentSinceMs ??= this.#now()) : (queue.outageSinceMs ??= this.#now());
-    const mayRecover = ++this.#silentTries < SILENT_TRIES || group.mayRecover(sinceMs);
+    const allowance = queue?.allowance ?? this.#allowance ?? new ReconnectAllowance(group.clock);
+    if (queue === undefined) this.#allowance = allowance;
+    else queue.allowance = allowance;
+    const hasTriesLeft = ++this.#silentTries < SILENT_TRIES;
+    const mayRecover = group.mayRecover(allowance) || hasTriesLeft;
     if (!mayRecover || group.lacksClockQuorum) {
       const error = configError ?? new EngineUnavailableError(message);
       if (!outlasts(this.#spec, error)) throw error;

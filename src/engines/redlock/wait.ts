@@ -11,6 +11,7 @@ import type { AttemptLimiter } from "./attempt-limiter.ts";
 import type { Claim } from "./reserve.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
+import type { ReconnectAllowance } from "./reconnect-allowance.ts";
 import { ANNOUNCE, claimsKey, lockKey, waitKey } from "./scripts.ts";
 
 export interface LocalQueueParts {
@@ -67,8 +68,8 @@ export class LocalQueue {
   #nextAnnouncement: Promise<void> | undefined;
   /** A majority has reported the lock as taken, so the requests here outlast an outage. */
   isConfirmed = false;
-  /** The outage that the first request has met. It applies to those behind it as well. */
-  outageSinceMs: number | undefined;
+  /** Set while the first request meets an outage. It applies to those behind it as well. */
+  allowance: ReconnectAllowance | undefined;
   #outage: Error | undefined;
   /** Whether `confirm` has obstacles to clear. */
   #isFailureNoted = false;
@@ -90,7 +91,7 @@ export class LocalQueue {
 
   /** Whether a majority responded to the latest attempt. Otherwise the requests here may be waiting for a free lock. */
   get isResponding(): boolean {
-    return this.isConfirmed && this.outageSinceMs === undefined && this.#outage === undefined;
+    return this.isConfirmed && this.allowance === undefined && this.#outage === undefined;
   }
 
   join(request: LocalRequest): void {
@@ -105,7 +106,7 @@ export class LocalQueue {
     if (this.#isFailureNoted) for (const { obstacle } of this.#requests) noteResponse(obstacle);
     this.#isFailureNoted = false;
     this.isConfirmed = true;
-    this.outageSinceMs = undefined;
+    this.allowance = undefined;
     this.#outage = undefined;
   }
 
