@@ -23,7 +23,9 @@ export async function compat(client: SimulatedClient, step: Extract<Work, { do: 
   }
   const remainingMs = (): number => (lock.signal.aborted ? 0 : Math.max(0, lock.expiration - process.wallMs()));
   const { signal } = new AbortController();
-  const handle = { name, mode: "exclusive", token: lock.tokens.get(name), signal, remainingMs };
+  // A lock of the fallback has no token, and `get` would throw.
+  const token = lock.tokens.has(name) ? lock.tokens.get(name) : undefined;
+  const handle = { name, mode: "exclusive", token, signal, remainingMs };
   const seen = observer.granted({ ...handle, isHeld: () => remainingMs() > 0 }, EXCLUSIVE, process, request);
   await client.sleep(holdMs, lock.signal);
   if (lock.signal.aborted) request.lost("expired");
