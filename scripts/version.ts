@@ -15,6 +15,7 @@ const PLACES: Readonly<Record<string, RegExp>> = {
   "package.json": MANIFEST,
   "package-lock.json": MANIFEST,
   "engine-kit/package.json": MANIFEST,
+  "examples/service/package.json": /"holdfast": "\^/,
   "src/runtime/version.ts": /VERSION: string = "/,
   "README.md": TARBALL,
   "docs/installation.md": TARBALL,

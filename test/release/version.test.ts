@@ -12,6 +12,7 @@ const FILES = [
   "package.json",
   "package-lock.json",
   "engine-kit/package.json",
+  "examples/service/package.json",
   "src/runtime/version.ts",
   "README.md",
   "docs/installation.md",
