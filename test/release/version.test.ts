@@ -52,7 +52,7 @@ test("a version is set everywhere, but only once the changelog describes it", as
   assert.equal(attempt("## 77.0.0-rc.1\n\n- New.", "77.0.0-rc.1"), "");
   assert.deepEqual(
     contents(path).map((text) => text.split("77.0.0-rc.1").length - 1),
-    [1, 4, 2, 1, 1, 3, 2, 1, 1, 1],
+    [1, 4, 2, 1, 1, 1, 3, 2, 1, 1, 1],
   );
   assert.equal(attempt(`## ${manifest.version}\n\n- New.`, manifest.version), "");
   assert.deepEqual(contents(path), contents(ROOT));
