@@ -10,6 +10,14 @@ const COLUMNS: readonly (readonly [heading: string, figure: keyof ManyNamesFigur
   ["Server CPU, µs", "serverCpuMicros"],
   ["Longest GC, ms", "longestGcMs"],
 ];
+/** Waits are measured for the calls that begin within a round, so a round of full load must hold several per caller. */
+const MIN_CALLS_PER_CALLER_PER_SECOND = 2;
+
+/** Leaves out the waits if a contender's calls are too long for a round. */
+function columnsOf({ callers = 0, contenders }: Scenario): typeof COLUMNS {
+  const hasWaits = contenders.every(({ rate }) => rate >= callers * MIN_CALLS_PER_CALLER_PER_SECOND);
+  return hasWaits ? COLUMNS : COLUMNS.filter(([, figure]) => !figure.startsWith("p99"));
+}
 
 export function namesTitle(names: number): string {
   return names === 0 ? "new names" : `${names.toLocaleString("en-US")} names`;
@@ -22,14 +30,15 @@ export function scenarioTitle({ processes, callers, names }: Omit<Scenario, "con
 
 /** Every figure of every contender, followed by Holdfast's ratios to those that are not Holdfast or its control. */
 export function scenarioTable(scenario: Scenario): Table {
+  const columns = columnsOf(scenario);
   const own = scenario.contenders.find(({ kind }) => kind === "holdfast");
   const ratiosTo = (other: ManyNamesContender): string[] =>
-    COLUMNS.map(([, figure]) =>
+    columns.map(([, figure]) =>
       figure === "rate" ? other.rateRatio : ((own?.[figure] ?? NaN) / other[figure]).toFixed(2),
     );
   return [
-    [scenarioTitle(scenario), ...COLUMNS.map(([heading]) => heading)],
-    ...scenario.contenders.map((each) => [each.name, ...COLUMNS.map(([, figure]) => rounded(each[figure]))]),
+    [scenarioTitle(scenario), ...columns.map(([heading]) => heading)],
+    ...scenario.contenders.map((each) => [each.name, ...columns.map(([, figure]) => rounded(each[figure]))]),
     ...scenario.contenders
       .filter(({ kind }) => kind !== "holdfast" && kind !== "control")
       .map((other) => [`**Holdfast ÷ ${other.name}**`, ...ratiosTo(other)]),
