@@ -25,8 +25,8 @@ export const redlockApi: Workload = {
       });
       if (lock !== undefined) {
         const remainingMs = (): number => Math.min(ttlMs, lock.expiration - actor.clock.wallMs());
-        // A lock that fell back to the legacy keys has no token.
-        request.granted({ token: lock.tokens.get(name), remainingMs });
+        // A lock that fell back to the legacy keys has no token, and `get` would throw.
+        request.granted({ token: lock.tokens.has(name) ? lock.tokens.get(name) : undefined, remainingMs });
         const onAbort = (): void => request.lost("expired");
         lock.signal.addEventListener("abort", onAbort);
         await actor.pause(random.between(0, random.chance(0.5) ? 50 : 0.7 * remainingMs()));
