@@ -11,6 +11,8 @@ const PAGE = 1_000;
 const MAX_SAMPLED_NAMES = 50_000;
 /** Dead queues are removed one name at a time. The rest are left to later sweeps. */
 const MAX_DEAD_QUEUES = 250;
+/** Their commands precede new requests, so only one batch of them is queued at a time. */
+const DEAD_QUEUES_AT_ONCE = 16;
 const NO_RETRY = { skipsOnConflict: true };
 
 interface Tools {
@@ -40,7 +42,10 @@ async function deleteUnused(
   const unused = rowsOf(results, "unused").map((row) => row["name"] as Uint8Array);
   if (unused.length > 0) await commands.run("delete-unused", { names: unused, remember_us }, NO_RETRY);
   const expired = rowsOf(results, "expired").slice(0, MAX_DEAD_QUEUES);
-  await Promise.all(expired.map((row) => queues.advance(text(row["name"]))));
+  for (let start = 0; start < expired.length; start += DEAD_QUEUES_AT_ONCE) {
+    const batch = expired.slice(start, start + DEAD_QUEUES_AT_ONCE);
+    await Promise.all(batch.map((row) => queues.advance(text(row["name"]))));
+  }
   // Removing the queue has just marked these names as used.
   const dead = expired.filter((row) => row["is_unused"] === 1).map((row) => row["name"] as Uint8Array);
   if (dead.length > 0) await commands.run("delete-unused", { names: dead, remember_us: 0 }, NO_RETRY);
