@@ -172,10 +172,10 @@ export function specialCases(postgresUrl, mariadbUrl, createDatabase) {
       await forms[0]((tx) => insert(tx, 3));
     });
 
-    for (const [habit, library] of [
-      ["reorders statements", reordering],
-      ["refuses a check", refusingOneCheck],
-    ])
+    for (const [habit, library] of Object.entries({
+      "reorders statements": reordering,
+      "refuses a check": refusingOneCheck,
+    }))
       test(`${dialect}: a library that ${habit} cannot hide a write that the callback has committed`, async (t) => {
         const { forms, query, table, insert, take } = await setUp(t, url, dialect, library);
         const locks = await connect("memory:");

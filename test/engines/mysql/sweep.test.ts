@@ -17,7 +17,7 @@ test("a request does not wait until the sweep has removed every dead queue", asy
   await running.query("UPDATE holdfast_requests SET expires_us = 1");
 
   const [started, finished] = [Promise.withResolvers(), Promise.withResolvers()];
-  const { advance } = Queues.prototype;
+  const advance = Reflect.get(Queues.prototype, "advance");
   let removed = 0;
   t.mock.method(Queues.prototype, "advance", async function (...args) {
     started.resolve();

@@ -335,8 +335,9 @@ test("a read needs a majority, and is repeated only while the nodes may recover"
       reconnected() {},
       configError() {},
       outage: (message) => ({ message }),
-      mayRecover: (sinceMs) => sinceMs === clock.monotonicMs(),
+      mayRecover: () => clock.monotonicMs() === startMs,
     });
+    const startMs = clock.monotonicMs();
     const outcome = observe(sendToQuorum(group, (node) => node.eval()));
     await respond("eval", ["a", DOWN, DOWN]);
     await clock.advance(1);
