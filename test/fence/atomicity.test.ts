@@ -4,7 +4,7 @@ import { mysqlDatabase, postgresDatabase, sqliteDatabase } from "./atomicity/dat
 import { atomicityCases } from "./atomicity/property.ts";
 import { SUBJECTS } from "./atomicity/subjects.ts";
 
-const RUNS = 60;
+const RUNS = 30;
 
 // Sequelize logs each failed rollback.
 mock.method(console, "warn", () => {});

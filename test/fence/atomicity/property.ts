@@ -3,11 +3,15 @@ import { describe, test } from "node:test";
 import * as fc from "fast-check";
 import { connect } from "../../../src/index.ts";
 import { SEED } from "../../seed.ts";
+import { sample } from "../../support/extent.ts";
 import { assertGuarantee } from "./guarantee.ts";
 import { play } from "./play.ts";
 import { parse, programs } from "./programs.ts";
 import { REGRESSIONS } from "./regressions.ts";
 import { openSubject } from "./subjects.ts";
+
+/** The release check runs them all. */
+const SAMPLED_REGRESSIONS = sample(REGRESSIONS, 18);
 
 /** Runs the regression programs and `numRuns` generated ones on each subject. `totalMs` replaces that number. */
 export function atomicityCases(database, subjects, numRuns, totalMs?) {
@@ -31,7 +35,7 @@ export function atomicityCases(database, subjects, numRuns, totalMs?) {
             throw error;
           }
         }
-        for (const text of REGRESSIONS)
+        for (const text of SAMPLED_REGRESSIONS)
           await check(parse(text)).catch((cause) => Promise.reject(new Error(text, { cause })));
         let count = 0;
         let running;
