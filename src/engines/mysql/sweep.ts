@@ -11,7 +11,7 @@ const PAGE = 1_000;
 const MAX_SAMPLED_NAMES = 50_000;
 /** Dead queues are removed one name at a time. The rest are left to later sweeps. */
 const MAX_DEAD_QUEUES = 250;
-/** Their commands precede new requests, so only one batch of them is queued at a time. */
+/** Removing a dead queue has priority over new requests, so the sweep queues only this many removals at a time. */
 const DEAD_QUEUES_AT_ONCE = 16;
 const NO_RETRY = { skipsOnConflict: true };
 

@@ -335,12 +335,14 @@ test("a read needs a majority, and is repeated only while the nodes may recover"
       reconnected() {},
       configError() {},
       outage: (message) => ({ message }),
-      mayRecover: () => clock.monotonicMs() === startMs,
+      mayRecover: (allowance) => allowance.check(),
     });
-    const startMs = clock.monotonicMs();
     const outcome = observe(sendToQuorum(group, (node) => node.eval()));
     await respond("eval", ["a", DOWN, DOWN]);
-    await clock.advance(1);
+    // The allowance lasts for two of these pauses.
+    await clock.advance(1_000);
+    await respond("eval", ["a", DOWN, DOWN]);
+    await clock.advance(1_000);
     group.configError = () => configError;
     await respond("eval", second);
     assert.match(String(outcome.value ?? outcome.error), expected);
