@@ -63,6 +63,9 @@ describe("grants pause", { concurrency: true }, () => {
     await replica.command("FLUSHDB");
     await assertPaused(await locksOn(t, replica), "a", "failover");
 
+    // The old master replays the roll call of that flush, and a connected client would answer it during the next one.
+    witness.route.set({ refuse: true });
+    witness.route.reset();
     await master.command("REPLICAOF", "127.0.0.1", replica.port);
     await eventually("it follows", async () =>
       (await master.command("INFO", "replication")).includes("link_status:up"),
@@ -70,7 +73,7 @@ describe("grants pause", { concurrency: true }, () => {
     // Only the client remembers this process as the master, and only its replication ID tells of the change.
     await master.promote();
     await master.command("FLUSHDB");
-    witness.route.reset();
+    witness.route.set({ refuse: false });
     await assertPaused(witness.locks, "a", "failover");
   });
 
