@@ -9,7 +9,7 @@ import { packet, type Packet } from "./statements.ts";
 const PAGE = 1_000;
 /** Bounds the cost of choosing a random page. */
 const MAX_SAMPLED_NAMES = 50_000;
-/** Dead queues are removed one name at a time. The rest are left to later sweeps. */
+/** Dead queues are removed one name at a time, which counts as a use. Later sweeps delete the names and the rest. */
 const MAX_DEAD_QUEUES = 250;
 /** Removing a dead queue has priority over new requests, so the sweep queues only this many removals at a time. */
 const DEAD_QUEUES_AT_ONCE = 16;
@@ -41,14 +41,12 @@ async function deleteUnused(
   const remember_us = micros(rememberMs);
   const unused = rowsOf(results, "unused").map((row) => row["name"] as Uint8Array);
   if (unused.length > 0) await commands.run("delete-unused", { names: unused, remember_us }, NO_RETRY);
-  const expired = rowsOf(results, "expired").slice(0, MAX_DEAD_QUEUES);
-  for (let start = 0; start < expired.length; start += DEAD_QUEUES_AT_ONCE) {
-    const batch = expired.slice(start, start + DEAD_QUEUES_AT_ONCE);
-    await Promise.all(batch.map((row) => queues.advance(text(row["name"]))));
-  }
-  // Removing the queue has just marked these names as used.
-  const dead = expired.filter((row) => row["is_unused"] === 1).map((row) => row["name"] as Uint8Array);
-  if (dead.length > 0) await commands.run("delete-unused", { names: dead, remember_us: 0 }, NO_RETRY);
+  const expired = rowsOf(results, "expired").slice(0, MAX_DEAD_QUEUES).values();
+  // The loops share the iterator, so a locked row holds up only one of them.
+  const removeQueues = async (): Promise<void> => {
+    for (const row of expired) await queues.advance(text(row["name"]));
+  };
+  await Promise.all(Array.from({ length: DEAD_QUEUES_AT_ONCE }, removeQueues));
   if (rowsOf(results, "loss").length > 0) await commands.run("delete-losses", { page: 10 * PAGE }, NO_RETRY);
   const [page] = rowsOf(results, "page");
   return Number(page?.["names"]) === PAGE ? text(page?.["last"]) : null;

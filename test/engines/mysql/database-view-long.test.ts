@@ -90,8 +90,10 @@ test("short-lived clients delete old names and dead queues, also behind a page o
   await running.query(`INSERT INTO holdfast_names (name, last_token, since_us) VALUES ${live.join()}, ('~ old', 1, 0)`);
   const left = async () =>
     (await running.query("SELECT name FROM holdfast_names WHERE name LIKE '~%'")).map((row) => String(row["name"]));
-  for (let n = 0; n < 20 && (await left()).length > 1; n++) await (await locksOn(t, running)).close();
-  assert.deepEqual(await left(), [longHold.name]);
+  for (let n = 0; n < 20 && (await left()).length > 2; n++) await (await locksOn(t, running)).close();
+  // The removal of a queue counts as a use of its name.
+  assert.deepEqual(await left(), [longHold.name, "~ dead"]);
+  assert.deepEqual(await running.query("SELECT name FROM holdfast_requests WHERE name = '~ dead'"), []);
 });
 
 test("incident 87: one sweep deletes all unused names, however fast they are created", async (t) => {

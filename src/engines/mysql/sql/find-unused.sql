@@ -1,7 +1,7 @@
 -- Finds the names in one page that can be deleted. Takes no row locks.
 -- :after :page :remember_us
 -- Results: `page`, its last name and its size; `unused`, names that have been unused for long enough; `expired`, names
--- whose requests have all expired, and whether that was long enough ago; `loss`, a row if there are losses to delete.
+-- whose requests have all expired; `loss`, a row if there are losses to delete.
 SELECT 'page' AS result, MAX(page.name) AS last, COUNT(*) AS names
 FROM (SELECT name FROM holdfast_names WHERE name > :after ORDER BY name LIMIT :page) AS page;
 
@@ -12,7 +12,7 @@ FROM (
 ) AS page
 WHERE page.has_queue = 0 AND page.used_us < :now - :remember_us;
 
-SELECT 'expired' AS result, queue.name, queue.end_us < :now - :remember_us AS is_unused
+SELECT 'expired' AS result, queue.name
 FROM (
   SELECT page.name, COALESCE((SELECT MAX(GREATEST(request.expires_us, request.kept_until_us))
     FROM holdfast_requests AS request FORCE INDEX (PRIMARY) WHERE request.name = page.name), 0) AS end_us
