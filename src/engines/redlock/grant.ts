@@ -140,7 +140,7 @@ export class RedlockGrant extends BaseGrant implements Grant {
       if (this.loss !== undefined) throw error;
       // A driver may fail its commands before it reports the end of the connection.
       await group.change(1);
-      const allowance = new ReconnectAllowance(group.clock);
+      const allowance = new ReconnectAllowance(group);
       while (!group.hasQuorum() && group.mayRecover(allowance) && this.#running()) await group.change(20);
       await this.#renewOnce(ttlMs);
     }

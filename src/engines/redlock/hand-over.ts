@@ -61,7 +61,7 @@ export function isHandedOverId(requestId: string): boolean {
 
 /** One round trip, repeated while too few nodes respond. Never rejects. */
 export async function transfer(group: NodeGroup, passing: Transfer): Promise<TransferResult> {
-  const allowance = new ReconnectAllowance(group.clock);
+  const allowance = new ReconnectAllowance(group);
   const backoff = new Backoff(group.clock, 20, 500);
   for (let rounds = 1; ; rounds++) {
     const passed = await round(group, passing);

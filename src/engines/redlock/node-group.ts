@@ -119,7 +119,7 @@ export class NodeGroup {
 
   /** Whether a failure may be due to stale connections that are still being replaced. */
   mayRecover(allowance: ReconnectAllowance): boolean {
-    if (this.#closed || !allowance.check()) return false;
+    if (this.#closed || allowance.isUsedUp) return false;
     return this.nodes.filter((node) => !node.connection.isDown).length >= this.settings.quorum;
   }
 

@@ -22,7 +22,7 @@ export async function sendToQuorum<T>(group: NodeGroup, ask: (node: RedlockNode)
       if (responses.length >= settings.quorum) return responses;
       const error = await group.configError();
       if (error !== undefined) throw error;
-      allowance ??= new ReconnectAllowance(clock);
+      allowance ??= new ReconnectAllowance(group);
       if (!group.mayRecover(allowance)) {
         const reasons = results.flatMap((result, index) =>
           result.status === "rejected" ? [`${nodes[index]?.address}: ${(result.reason as Error).message}`] : [],

@@ -1,25 +1,31 @@
 /** The time for which a failed operation is repeated, because stale connections may be the only cause. */
+import type { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 
 export const RECONNECT_MS = 2_000;
-/** A blocked event loop cannot reconnect, so one pause between two checks never uses the whole allowance. */
-const MAX_STEP_MS = RECONNECT_MS / 2;
+/** A blocked event loop cannot reconnect, so a block of any length counts as one tick. */
+const TICK_MS = 125;
+
+interface Timing {
+  readonly clock: Clock;
+  readonly alarms: Alarms;
+}
 
 export class ReconnectAllowance {
-  readonly #clock: Clock;
   #leftMs = RECONNECT_MS;
-  #checkedAtMs: number;
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
-    this.#checkedAtMs = clock.monotonicMs();
+  constructor(timing: Timing) {
+    this.#scheduleTick(timing);
   }
 
-  /** Deducts the time since the previous check, and returns whether any is left. */
-  check(): boolean {
-    const nowMs = this.#clock.monotonicMs();
-    this.#leftMs -= Math.min(nowMs - this.#checkedAtMs, MAX_STEP_MS);
-    this.#checkedAtMs = nowMs;
-    return this.#leftMs > 0;
+  get isUsedUp(): boolean {
+    return this.#leftMs <= 0;
+  }
+
+  #scheduleTick(timing: Timing): void {
+    timing.alarms.set(timing.clock.monotonicMs() + TICK_MS, () => {
+      this.#leftMs -= TICK_MS;
+      if (!this.isUsedUp) this.#scheduleTick(timing);
+    });
   }
 }

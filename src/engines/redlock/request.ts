@@ -306,7 +306,7 @@ export class Acquisition {
       await this.#orAborted(group.changeWithQuorum(1_000));
       return;
     }
-    const allowance = queue?.allowance ?? this.#allowance ?? new ReconnectAllowance(group.clock);
+    const allowance = queue?.allowance ?? this.#allowance ?? new ReconnectAllowance(group);
     if (queue === undefined) this.#allowance = allowance;
     else queue.allowance = allowance;
     const hasTriesLeft = ++this.#silentTries < SILENT_TRIES;

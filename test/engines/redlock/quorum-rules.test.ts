@@ -5,6 +5,7 @@ import { QuorumAttempt } from "../../../src/engines/redlock/acquire.ts";
 import { transfer } from "../../../src/engines/redlock/hand-over.ts";
 import { nodeLeaseMs } from "../../../src/engines/redlock/options.ts";
 import { sendToQuorum } from "../../../src/engines/redlock/quorum.ts";
+import { RECONNECT_MS } from "../../../src/engines/redlock/reconnect-allowance.ts";
 import { releaseVotes } from "../../../src/engines/redlock/release.ts";
 import { takeOver } from "../../../src/engines/redlock/take-over.ts";
 import { observe } from "../../core/scripted-calls.ts";
@@ -335,14 +336,13 @@ test("a read needs a majority, and is repeated only while the nodes may recover"
       reconnected() {},
       configError() {},
       outage: (message) => ({ message }),
-      mayRecover: (allowance) => allowance.check(),
+      mayRecover: (allowance) => !allowance.isUsedUp,
     });
     const outcome = observe(sendToQuorum(group, (node) => node.eval()));
     await respond("eval", ["a", DOWN, DOWN]);
-    // The allowance lasts for two of these pauses.
-    await clock.advance(1_000);
+    await clock.advance(RECONNECT_MS - 1);
     await respond("eval", ["a", DOWN, DOWN]);
-    await clock.advance(1_000);
+    await clock.advance(1);
     group.configError = () => configError;
     await respond("eval", second);
     assert.match(String(outcome.value ?? outcome.error), expected);

@@ -44,6 +44,7 @@ export function stage() {
   const nodes = [0, 1, 2].map(scriptedNode);
   const group = {
     clock,
+    alarms: new Alarms(clock),
     nodes,
     settings: SETTINGS,
     timeouts: new Timeouts(clock),
