@@ -58,6 +58,7 @@ const RELEASE_FILES = [
   "test/conformance/redis-cluster-long.test.ts",
   "test/conformance/redis-sentinel-long.test.ts",
   "test/conformance/zookeeper-ensemble-long.test.ts",
+  "test/engines/kubernetes/cluster-long.test.ts",
   // Failovers with default settings.
   "test/engines/mysql/recovery-long.test.ts",
   "test/engines/postgres/recovery-long.test.ts",
@@ -69,6 +70,8 @@ const RELEASE_FILES = [
   "test/core/jobs/schedule-properties-long.test.ts",
   "test/fence/atomicity-long.test.ts",
   "test/simulation/outages-long.test.ts",
+  // Renewals within the capacity of one item.
+  "test/simulation/dynamodb-limits.test.ts",
   // Regression tests for an orphaned lock, a lost lock and two holders.
   "test/connection/packet-loss-long.test.ts",
   "test/engines/postgres/pglite-long.test.ts",
@@ -116,8 +119,8 @@ function matches(file: string, word: string): boolean {
 
 /** The slowest files start first, so that the others fill the gaps. Files that never wait keep the CPUs busy at the end. */
 function rank(file: string): number {
-  if (SLOW_FILES.test(file)) return 0;
-  return FAST_FILES.test(file) ? 2 : 1;
+  if (FAST_FILES.test(file)) return 2;
+  return SLOW_FILES.test(file) ? 0 : 1;
 }
 
 function matchingFiles(): string[] {

@@ -10,6 +10,7 @@ import { startRedis } from "../../servers/redis.ts";
 import { redlock } from "../../src/engines/redlock/index.ts";
 import { connect } from "../../src/index.ts";
 import { temporaryConditionOf } from "../../src/runtime/temporary-condition.ts";
+import { sample } from "../support/extent.ts";
 
 const CALLS = 400;
 /** The attempts that are not limited, and a few for the connections that carry wake-ups. */
@@ -73,7 +74,7 @@ async function assertLimited(t, node, read, expected) {
   if (bound >= CALLS) t.skip("the machine was too slow to tell a limit from one connection per call");
 }
 
-for (const [title, engine] of Object.entries(ENGINES)) {
+for (const [title, engine] of sample(Object.entries(ENGINES), 2)) {
   const { start, count = 1, target = ([url]) => url, condition, refuse, accept } = engine;
 
   test(title, async (t) => {

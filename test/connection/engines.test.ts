@@ -14,7 +14,7 @@ import { createClient as createClient4 } from "redis4";
 import { startPgbouncer } from "../../servers/pgbouncer.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { longTest } from "../support/long-test.ts";
-import { longRows } from "../support/extent.ts";
+import { longRows, sample } from "../support/extent.ts";
 import { NETWORK_ENGINES, RECORD_ENGINES, startStore, urlWithSecret } from "../support/stores.ts";
 import { startRelay } from "./relay.ts";
 
@@ -204,7 +204,10 @@ function networkTests(engine, store) {
 }
 
 for (const engine of [
-  ...NETWORK_ENGINES.filter((each) => !RECORD_ENGINES.includes(each)),
+  ...sample(
+    NETWORK_ENGINES.filter((each) => !RECORD_ENGINES.includes(each)),
+    3,
+  ),
   ...longRows(RECORD_ENGINES),
 ]) {
   describe(engine, () => {

@@ -1,5 +1,6 @@
 /** A short run of the transactions' property. atomicity-long.test.ts adds MySQL and other versions of the libraries. */
 import { after, describe, mock } from "node:test";
+import { sample } from "../support/extent.ts";
 import { mysqlDatabase, postgresDatabase, sqliteDatabase } from "./atomicity/databases.ts";
 import { atomicityCases } from "./atomicity/property.ts";
 import { SUBJECTS } from "./atomicity/subjects.ts";
@@ -12,5 +13,8 @@ const databases = await Promise.all([postgresDatabase(), mysqlDatabase("MariaDB"
 after(() => Promise.all(databases.map((database) => database.stop())));
 
 describe("transactions", { concurrency: true }, () => {
-  for (const database of databases) atomicityCases(database, SUBJECTS[database.dialect], RUNS);
+  for (const database of databases) {
+    const subjects = sample(Object.entries(SUBJECTS[database.dialect]), 3);
+    atomicityCases(database, Object.fromEntries(subjects), RUNS);
+  }
 });

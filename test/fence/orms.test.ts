@@ -2,6 +2,7 @@
 import { after } from "node:test";
 import { startMariadb } from "../../servers/mariadb.ts";
 import { POSTGRES_USER, startPostgres } from "../../servers/postgres.ts";
+import { sample } from "../support/extent.ts";
 import { commitCases } from "./commit-cases.ts";
 import { differentialCases } from "./differential-cases.ts";
 import { POSTGRES_SETUP } from "./differential-corpus.ts";
@@ -21,7 +22,7 @@ await Promise.all([createTables(postgres.url, "postgres"), createTables(mysql.ur
 await postgres.query(POSTGRES_SETUP);
 
 for (const [dialect, { url }] of Object.entries({ postgres, mysql })) {
-  for (const [name, open] of Object.entries(LIBRARIES[dialect]))
+  for (const [name, open] of sample(Object.entries(LIBRARIES[dialect]), 3))
     libraryCases(`${name} on ${dialect}`, open, url, dialect);
   lockCases(dialect, url, dialect);
   settingCases(url, dialect);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AWS_LIMITS } from "../core/record/memory-backend.ts";
+import { longTest } from "../support/long-test.ts";
 import { DYNAMODB, DYNAMODB_ROUND_TRIP_MS, election, Fleet, namesOf } from "./fleet.ts";
 
 const SHORT_LEASE = { ttlMs: 10_000 };
@@ -34,7 +35,7 @@ test("a semaphore admits only the holders that can renew, and the others when th
   assert.deepEqual(fleet.failures, []);
 });
 
-test("readers that wait for a writer are admitted by the leases that they will hold", async () => {
+longTest("readers that wait for a writer are admitted by the leases that they will hold", async () => {
   const fleet = new Fleet(DYNAMODB, DYNAMODB_ROUND_TRIP_MS);
   const writer = fleet.acquire();
   await fleet.run(500);
@@ -56,7 +57,7 @@ test("holders keep their permits while other clients use up the reads of their i
   assert.deepEqual([fleet.failures, fleet.server.usage.read], [[], read]);
 });
 
-test("a holder keeps its permit while a crowd passes through the other", async () => {
+longTest("a holder keeps its permit while a crowd passes through the other", async () => {
   const fleet = new Fleet(DYNAMODB, DYNAMODB_ROUND_TRIP_MS);
   fleet.acquire({ permits: 2, options: SHORT_LEASE });
   await fleet.run(500);

@@ -7,7 +7,7 @@ import * as bugs from "./injected-bugs.ts";
 import { play, report } from "./play.ts";
 import { FAIR_WEATHER } from "./program.ts";
 import { leaseWorld } from "./worlds/lease.ts";
-import { scaled } from "../support/extent.ts";
+import { sample, scaled } from "../support/extent.ts";
 
 const SEEDS = scaled(100);
 const SHORT: Focus = { leases: "short" };
@@ -43,7 +43,7 @@ const BUGS: readonly [what: string, bug: bugs.StoreBug, check: RegExp, focus: Fo
   ["rejects candidates", bugs.rejectsCandidates, /^campaign/, only("election")],
 ];
 
-for (const [what, bug, check, focus] of BUGS)
+for (const [what, bug, check, focus] of sample(BUGS, 3))
   test(`injected bug: a store that ${what}`, () => assertFound(leaseWorld({ bug }), check, focus));
 
 test("injected bug: a store that releases another client's lock", async () => {

@@ -6,7 +6,7 @@ import { type Focus, programOf } from "./generate.ts";
 import { play } from "./play.ts";
 import { type BackendBug, recordWorld } from "./worlds/record.ts";
 import { SEED } from "../seed.ts";
-import { scaled } from "../support/extent.ts";
+import { sample, scaled } from "../support/extent.ts";
 
 const SEEDS = scaled(100);
 /** The small records of the simulation exceed these. */
@@ -56,5 +56,5 @@ const BUGS: readonly [what: string, bug: BackendBug, check: RegExp, focus: Focus
   ["has a watch that reports nothing", () => ({ watch: () => () => {} }), /^prompt-grant/, RACE],
 ];
 
-for (const [what, bug, check, focus] of BUGS)
+for (const [what, bug, check, focus] of sample(BUGS, 2))
   test(`injected bug: a backend that ${what}`, () => assertFound(recordWorld(bug), check, focus));

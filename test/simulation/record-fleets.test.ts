@@ -1,6 +1,7 @@
 /** The record engine with long queues, many holders and slow stores. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sample } from "../support/extent.ts";
 import { election, ELECTION, Fleet, namesOf, STORES } from "./fleet.ts";
 
 /** A waiter's lease, and what a coarse clock may add. */
@@ -9,7 +10,7 @@ const DEAD_WAITER_MS = 12_500;
 let warnings = [];
 process.removeAllListeners("warning").on("warning", ({ code, message }) => warnings.push(`${code}: ${message}`));
 
-for (const [kind, store] of Object.entries(STORES)) {
+for (const [kind, store] of sample(Object.entries(STORES))) {
   test(`${kind}: a leader survives 50 standbys at 200 ms, which cost little and are served in order`, async () => {
     const { fleet, leader, standbys } = await election(store, 200, 50);
     await fleet.run(10_000);

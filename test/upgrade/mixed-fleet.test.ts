@@ -12,7 +12,7 @@ import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { IS_FULL_RUN, sample, scaled } from "../support/extent.ts";
 import { ServerProbe } from "../support/server-probe.ts";
-import { SHARED_ENGINES, startStore } from "../support/stores.ts";
+import { RECORD_ENGINES, SHARED_ENGINES, startStore } from "../support/stores.ts";
 import { assumeTiming, timingSensitive } from "../support/timing.ts";
 import { releaseModule } from "./release-module.ts";
 
@@ -160,6 +160,10 @@ function describeFleet(engine, ids) {
   });
 }
 
-for (const engine of [...SHARED_ENGINES, "dynamodb"]) {
+// The record engines share the code that reads and writes their queues.
+for (const engine of [
+  ...SHARED_ENGINES.filter((each) => !RECORD_ENGINES.includes(each)),
+  ...sample([...RECORD_ENGINES, "dynamodb"]),
+]) {
   for (const ids of FLEETS) describeFleet(engine, ids);
 }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { SEED } from "../../seed.ts";
 import { checkProperty, PROPERTIES } from "./schedule-properties.ts";
 
-const PROGRAMS = 160;
+const PROGRAMS = 80;
 
 for (const property of PROPERTIES) {
   test(property.name, async () => {
