@@ -9,7 +9,10 @@ import { packet, type Packet } from "./statements.ts";
 const PAGE = 1_000;
 /** Bounds the cost of choosing a random page. */
 const MAX_SAMPLED_NAMES = 50_000;
-/** Dead queues are removed one name at a time, which counts as a use. Later sweeps delete the names and the rest. */
+/**
+ * Dead queues are removed one name at a time, which counts as a use of the name. Later sweeps remove the remaining
+ * queues, and delete the names after `rememberMs`.
+ */
 const MAX_DEAD_QUEUES = 250;
 /** Removing a dead queue has priority over new requests, so the sweep queues only this many removals at a time. */
 const DEAD_QUEUES_AT_ONCE = 16;
@@ -42,11 +45,11 @@ async function deleteUnused(
   const unused = rowsOf(results, "unused").map((row) => row["name"] as Uint8Array);
   if (unused.length > 0) await commands.run("delete-unused", { names: unused, remember_us }, NO_RETRY);
   const expired = rowsOf(results, "expired").slice(0, MAX_DEAD_QUEUES).values();
-  // The loops share the iterator, so a locked row holds up only one of them.
+  // The loops share the iterator, so a locked row holds up and ends only one of them.
   const removeQueues = async (): Promise<void> => {
     for (const row of expired) await queues.advance(text(row["name"]));
   };
-  await Promise.all(Array.from({ length: DEAD_QUEUES_AT_ONCE }, removeQueues));
+  await Promise.allSettled(Array.from({ length: DEAD_QUEUES_AT_ONCE }, removeQueues));
   if (rowsOf(results, "loss").length > 0) await commands.run("delete-losses", { page: 10 * PAGE }, NO_RETRY);
   const [page] = rowsOf(results, "page");
   return Number(page?.["names"]) === PAGE ? text(page?.["last"]) : null;

@@ -61,11 +61,13 @@ export function isHandedOverId(requestId: string): boolean {
 
 /** One round trip, repeated while too few nodes respond. Never rejects. */
 export async function transfer(group: NodeGroup, passing: Transfer): Promise<TransferResult> {
-  const allowance = new ReconnectAllowance(group);
+  let allowance: ReconnectAllowance | undefined;
   const backoff = new Backoff(group.clock, 20, 500);
   for (let rounds = 1; ; rounds++) {
     const passed = await round(group, passing);
-    if (passed.state !== "silent" || (!group.mayRecover(allowance) && rounds >= MIN_ROUNDS)) return passed;
+    if (passed.state !== "silent") return passed;
+    allowance ??= new ReconnectAllowance(group);
+    if (!group.mayRecover(allowance) && rounds >= MIN_ROUNDS) return passed;
     await group.change(backoff.next());
   }
 }
