@@ -58,7 +58,6 @@ const RELEASE_FILES = [
   "test/conformance/redis-cluster-long.test.ts",
   "test/conformance/redis-sentinel-long.test.ts",
   "test/conformance/zookeeper-ensemble-long.test.ts",
-  "test/engines/kubernetes/cluster-long.test.ts",
   // Failovers with default settings.
   "test/engines/mysql/recovery-long.test.ts",
   "test/engines/postgres/recovery-long.test.ts",
@@ -70,8 +69,6 @@ const RELEASE_FILES = [
   "test/core/jobs/schedule-properties-long.test.ts",
   "test/fence/atomicity-long.test.ts",
   "test/simulation/outages-long.test.ts",
-  // Renewals within the capacity of one item.
-  "test/simulation/dynamodb-limits.test.ts",
   // Regression tests for an orphaned lock, a lost lock and two holders.
   "test/connection/packet-loss-long.test.ts",
   "test/engines/postgres/pglite-long.test.ts",

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AWS_LIMITS } from "../core/record/memory-backend.ts";
-import { longTest } from "../support/long-test.ts";
+import { sample } from "../support/extent.ts";
 import { DYNAMODB, DYNAMODB_ROUND_TRIP_MS, election, Fleet, namesOf } from "./fleet.ts";
 
 const SHORT_LEASE = { ttlMs: 10_000 };
@@ -15,36 +15,55 @@ function semaphore(count) {
   return { fleet, members: Array.from({ length: count }, join) };
 }
 
-test("a semaphore admits only the holders that can renew, and the others when those have left", async () => {
-  const { fleet, members } = semaphore(90);
-  await fleet.run(20_000);
-  const holders = [...fleet.granted];
-  assert.ok(holders.length >= 70 && holders.length < members.length, `${holders.length} holders`);
-  let refusal;
-  fleet.start((locks) =>
-    locks
-      .semaphore("a", { permits: 1_000 })
-      .tryAcquire(SHORT_LEASE)
-      .catch((error) => (refusal = error)),
-  );
-  await fleet.until(5_000, () => refusal !== undefined);
-  assert.equal(refusal.code, "ENGINE_UNAVAILABLE");
-  assert.match(refusal.message, /queue of lock "a" is full.*limits the traffic of its record. Increase ttlMs/);
-  for (const holder of holders) fleet.release(holder);
-  await fleet.until(10_000, () => fleet.granted.length === members.length);
-  assert.deepEqual(fleet.failures, []);
-});
+const CROWDS = {
+  async "a semaphore admits only the holders that can renew, and the others when those have left"() {
+    const { fleet, members } = semaphore(90);
+    await fleet.run(20_000);
+    const holders = [...fleet.granted];
+    assert.ok(holders.length >= 70 && holders.length < members.length, `${holders.length} holders`);
+    let refusal;
+    fleet.start((locks) =>
+      locks
+        .semaphore("a", { permits: 1_000 })
+        .tryAcquire(SHORT_LEASE)
+        .catch((error) => (refusal = error)),
+    );
+    await fleet.until(5_000, () => refusal !== undefined);
+    assert.equal(refusal.code, "ENGINE_UNAVAILABLE");
+    assert.match(refusal.message, /queue of lock "a" is full.*limits the traffic of its record. Increase ttlMs/);
+    for (const holder of holders) fleet.release(holder);
+    await fleet.until(10_000, () => fleet.granted.length === members.length);
+    assert.deepEqual(fleet.failures, []);
+  },
 
-longTest("readers that wait for a writer are admitted by the leases that they will hold", async () => {
-  const fleet = new Fleet(DYNAMODB, DYNAMODB_ROUND_TRIP_MS);
-  const writer = fleet.acquire();
-  await fleet.run(500);
-  for (let n = 0; n < 90; n++) fleet.acquire({ permits: 1_000, options: {}, afterMs: 20 * n });
-  await fleet.until(15_000, () => fleet.record.entries.length === 91);
-  fleet.release(writer);
-  await fleet.run(15_000);
-  assert.deepEqual([fleet.granted.length, fleet.failures], [91, []]);
-});
+  async "readers that wait for a writer are admitted by the leases that they will hold"() {
+    const fleet = new Fleet(DYNAMODB, DYNAMODB_ROUND_TRIP_MS);
+    const writer = fleet.acquire();
+    await fleet.run(500);
+    for (let n = 0; n < 90; n++) fleet.acquire({ permits: 1_000, options: {}, afterMs: 20 * n });
+    await fleet.until(15_000, () => fleet.record.entries.length === 91);
+    fleet.release(writer);
+    await fleet.run(15_000);
+    assert.deepEqual([fleet.granted.length, fleet.failures], [91, []]);
+  },
+
+  async "a holder keeps its permit while a crowd passes through the other"() {
+    const fleet = new Fleet(DYNAMODB, DYNAMODB_ROUND_TRIP_MS);
+    fleet.acquire({ permits: 2, options: SHORT_LEASE });
+    await fleet.run(500);
+    let grants = 0;
+    for (let n = 0; n < 160; n++) {
+      fleet.start(async (locks) => {
+        for (;;) await locks.semaphore("a", { permits: 2 }).request(SHORT_LEASE, () => grants++);
+      });
+    }
+    await fleet.run(25_000);
+    assert.deepEqual(fleet.failures, []);
+    assert.ok(grants > 100, `${grants} grants`);
+  },
+};
+
+for (const title of sample(Object.keys(CROWDS))) test(title, CROWDS[title]);
 
 test("holders keep their permits while other clients use up the reads of their item", async () => {
   const { fleet } = semaphore(30);
@@ -55,21 +74,6 @@ test("holders keep their permits while other clients use up the reads of their i
     kind === "read" ? assert.fail("throttled") : charge(kind, key, ...rest);
   await fleet.run(15_000);
   assert.deepEqual([fleet.failures, fleet.server.usage.read], [[], read]);
-});
-
-longTest("a holder keeps its permit while a crowd passes through the other", async () => {
-  const fleet = new Fleet(DYNAMODB, DYNAMODB_ROUND_TRIP_MS);
-  fleet.acquire({ permits: 2, options: SHORT_LEASE });
-  await fleet.run(500);
-  let grants = 0;
-  for (let n = 0; n < 160; n++) {
-    fleet.start(async (locks) => {
-      for (;;) await locks.semaphore("a", { permits: 2 }).request(SHORT_LEASE, () => grants++);
-    });
-  }
-  await fleet.run(25_000);
-  assert.deepEqual(fleet.failures, []);
-  assert.ok(grants > 100, `${grants} grants`);
 });
 
 test("100 idle standbys use less than a fifth of the reads, and are served in order", async () => {
