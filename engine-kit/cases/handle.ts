@@ -150,6 +150,9 @@ export const HANDLE: readonly CaseDefinition[] = [
         await pause(2 * ttlMs);
         return (await count()) - before;
       };
+      // A connection's first use may start a cleanup, whose length depends on what earlier cases have left.
+      await (await locks.acquire(`${stage.name} first`)).release();
+      await idle();
       await (await locks.acquire(stage.name)).release();
       const atFirst = await idle();
       for (let turn = 0; turn < 20; turn++) await (await locks.acquire(`${stage.name} ${turn}`)).release();
