@@ -186,5 +186,9 @@ function occurrenceOf(requests: Requests, given: GivenSchedule): Occurrence | Pr
     throw new ConfigError("at must be a Date or milliseconds since the Unix epoch, at most one day in the future");
   }
   const schedule = checkSchedule(given, nowMs);
-  return schedule.cron === undefined ? windowOccurrence(schedule, atMs) : occurrenceAt(schedule, atMs);
+  if (schedule.cron === undefined) return windowOccurrence(schedule, atMs);
+  // The first use loads the parser, which takes real time.
+  const loading = occurrenceAt(schedule, atMs);
+  requests.clock.pauseDuring?.(loading);
+  return loading;
 }
