@@ -21,7 +21,7 @@ async function stage(t, state) {
   const clock = new ManualClock({ monotonicMs: 90_000 });
   const calls = new ScriptedCalls();
   t.mock.method(Database.prototype, "open", async function () {
-    for (const [name, value] of Object.entries({ listener: undefined, ...state }))
+    for (const [name, value] of Object.entries({ listener: undefined, gate: undefined, ...state }))
       Object.defineProperty(this, name, { value });
   });
   t.mock.method(Database.prototype, "send", (operation, ...args) => calls.method(operation)(...args));
