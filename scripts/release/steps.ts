@@ -23,6 +23,8 @@ const OLDEST_NODE_TESTS = [
   "test/conformance/sqlite.test.ts",
   "test/connection",
   "test/consumers/quick.test.ts",
+  "test/fence/sqlite-writes.test.ts",
+  "test/fence/transaction-end.test.ts",
   "test/runtime",
   "test/testing",
   "test/thread",

@@ -79,7 +79,6 @@ test("the callback writes through tx from any context, and through the database 
 
 test("the callback cannot write after another request's prepared ROLLBACK", async (t) => {
   const { database, count } = open();
-  if (database.isTransaction === undefined) return t.skip("this version of node:sqlite does not report a rollback");
   const { tx, end } = await begin(t, database);
   tx.exec(INSERT);
   database.prepare("ROLLBACK").run();

@@ -51,8 +51,7 @@ for (const name of ["fencedTransaction", "the adapter"]) {
   });
 
   test(`${name}: nothing is stored after SQLite has rolled back`, async (t) => {
-    const { [name]: form, database, count } = await setUp(t);
-    if (database.isTransaction === undefined) return t.skip("requires Node.js 22.16");
+    const { [name]: form, count } = await setUp(t);
     const statements = ["INSERT OR ROLLBACK INTO note VALUES (1), (1)", INSERT];
     const error = await form((tx) => Promise.allSettled(statements.map(async (text) => tx.exec(text)))).catch(
       (each) => each,

@@ -8,6 +8,10 @@ import { isMysql2, type Mysql2Connection } from "../mysql/connection.ts";
 import { intercepted, type Interceptor, type Method, originalOf, viewOf } from "./intercept.ts";
 import { callerScopeOn, type Guard, type TransactionScope } from "./scope.ts";
 
+interface SqliteDatabase {
+  prepare(sql: string): { all(): unknown };
+}
+
 const MYSQL_METHODS = ["query", "execute", "beginTransaction", "commit", "rollback", "changeUser", "reset"];
 
 /** Returns undefined for an object of any other library. */
@@ -99,10 +103,22 @@ function failMysql2Command(error: Error, parameters: unknown[]): unknown {
   return Object.assign(command, { stream });
 }
 
-/** Whether `tx` is a SQLite database that reports no open transaction. node:sqlite does so from Node.js 22.16. */
+/** Whether `tx` is a database of node:sqlite or better-sqlite3 that has no open transaction. */
 export function hasLeftTransaction(tx: unknown): boolean {
-  const { isTransaction, inTransaction = isTransaction } = Object(tx) as Record<string, unknown>;
+  const { isTransaction, inTransaction = isTransaction, applyChangeset } = Object(tx) as Record<string, unknown>;
+  if (inTransaction === undefined && applyChangeset !== undefined) return canBegin(originalOf(tx as SqliteDatabase));
   return inTransaction === false;
+}
+
+/** node:sqlite has no `isTransaction` before Node.js 22.16, but BEGIN fails within a transaction. */
+function canBegin(database: SqliteDatabase): boolean {
+  try {
+    database.prepare("BEGIN").all();
+  } catch {
+    return false;
+  }
+  database.prepare("COMMIT").all();
+  return true;
 }
 
 /** SQLite would run a statement after the end of its transaction. One that bypasses `tx` can cause that end too. */
