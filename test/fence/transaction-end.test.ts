@@ -106,3 +106,29 @@ test("a transaction that a callback starts is refused, whether or not the callba
   await later;
   assert.equal(count(), 0);
 });
+
+for (const name of ["fencedTransaction", "the adapter"]) {
+  const CONFLICT = "INSERT OR ROLLBACK INTO note VALUES (9), (9)";
+  const written = (tx) => tx.prepare("INSERT INTO note VALUES (1), (2) RETURNING n").iterate();
+
+  test(`${name}: SQLite's rollback is noticed while a writing statement is being read`, async (t) => {
+    const { [name]: form, count } = await setUp(t);
+    const error = await form((tx) => {
+      assert.throws(() => {
+        for (const _ of written(tx)) tx.exec(CONFLICT);
+      });
+      tx.exec(INSERT);
+    }).catch((each) => each);
+    assert.deepEqual([error?.code, error?.mayHaveCommitted, count()], ["ERR_SQLITE_ERROR", undefined, 0]);
+  });
+
+  test(`${name}: a writing statement that is left unread keeps no transaction from committing`, async (t) => {
+    const { [name]: form, count } = await setUp(t);
+    const refused = form((tx) => {
+      for (const _ of written(tx)) assert.throws(() => tx.exec(CONFLICT));
+    });
+    await assert.rejects(refused, { code: "ERR_SQLITE_ERROR" });
+    await form((tx) => void written(tx).next());
+    assert.equal(count(), 2);
+  });
+}

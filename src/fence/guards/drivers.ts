@@ -20,7 +20,8 @@ export function guardDriver(tx: object, scope: TransactionScope): Guard | undefi
   if (isMysql2(tx)) return { tx: mysql2View(tx, scope), hasServer: true };
   if ("execute" in tx && "connection" in tx && isMysql2(tx.connection))
     return { tx: mysql2PromiseView(tx, tx.connection, scope), hasServer: true };
-  if ("exec" in tx && "loadExtension" in tx) return { tx: sqliteView(tx, scope), hasServer: false };
+  if ("exec" in tx && "loadExtension" in tx)
+    return { tx: sqliteView(tx, scope), hasServer: false, finish: () => scope.streams.endAll(undefined) };
   if ("exec" in tx && "listen" in tx && "closed" in tx) return { tx: pgliteView(tx, scope), hasServer: true };
   return guardPostgresJs(tx, scope);
 }
@@ -117,7 +118,8 @@ function canBegin(database: SqliteDatabase): boolean {
   } catch {
     return false;
   }
-  database.prepare("COMMIT").all();
+  // A COMMIT would fail while a writing statement is being read.
+  database.prepare("ROLLBACK").all();
   return true;
 }
 
@@ -142,13 +144,16 @@ function sqliteView(database: object, scope: TransactionScope): object {
   }
   const run: Interceptor = (proceed, [sql]) => runIn(scope, sql, proceed);
   const prepare: Interceptor = (proceed, [sql]) => {
+    const statement = originalOf(runIn(scope, undefined, proceed) as object);
     // Programs cache prepared statements, so a later transaction on the database may use one too.
-    const runPrepared: Interceptor = (execute) => runIn(callerScopeOn(database) ?? scope, sql, execute);
+    const currentScope = (): TransactionScope => callerScopeOn(database) ?? scope;
+    const runPrepared: Interceptor = (execute) => runIn(currentScope(), sql, execute);
     const iterate: Interceptor = (start) => {
-      const rows = runPrepared(start, []) as object;
+      const rows = runPrepared(start, []) as Iterator<unknown>;
+      // Until a writing statement is reset, no transaction on the connection can commit.
+      currentScope().streams.addEnding(statement, () => rows.return?.());
       return viewOf(rows, intercepted(rows, ["next"], runPrepared));
     };
-    const statement = originalOf(runIn(scope, undefined, proceed) as object);
     return viewOf(statement, {
       ...intercepted(statement, ["run", "get", "all"], runPrepared),
       ...intercepted(statement, ["iterate"], iterate),
