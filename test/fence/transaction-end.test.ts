@@ -131,4 +131,27 @@ for (const name of ["fencedTransaction", "the adapter"]) {
     await form((tx) => void written(tx).next());
     assert.equal(count(), 2);
   });
+
+  test(`${name}: an iterator that outlives its callback throws, and does not end as if it were empty`, async (t) => {
+    const { [name]: form } = await setUp(t);
+    const rows = await form((tx) => tx.prepare("VALUES (1), (2)").iterate());
+    assert.throws(() => rows.toArray(), { code: "CONFIG" });
+    await assert.rejects(
+      form(() => rows.next()),
+      { code: "CONFIG" },
+    );
+  });
+
+  test(`${name}: leaving an earlier callback's loop does not restart a cached statement`, async (t) => {
+    const { [name]: form, count } = await setUp(t);
+    const statement = await form((tx) => tx.prepare("INSERT INTO note VALUES (NULL), (NULL) RETURNING n"));
+    const earlier = await form(() => statement.iterate());
+    await form(() => {
+      const rows = statement.iterate();
+      rows.next();
+      earlier.return();
+      rows.toArray();
+    });
+    assert.equal(count(), 2);
+  });
 }

@@ -3,14 +3,10 @@ import { EventEmitter } from "node:events";
 import { Readable } from "node:stream";
 import { nextTick } from "../../runtime/clock.ts";
 import { guardPostgresJs } from "../adapters/postgres-js-session.ts";
-import { asOwner } from "../adapters/sqlite-writes.ts";
 import { isMysql2, type Mysql2Connection } from "../mysql/connection.ts";
-import { intercepted, type Interceptor, type Method, originalOf, viewOf } from "./intercept.ts";
-import { callerScopeOn, type Guard, type TransactionScope } from "./scope.ts";
-
-interface SqliteDatabase {
-  prepare(sql: string): { all(): unknown };
-}
+import { intercepted, type Interceptor, type Method, viewOf } from "./intercept.ts";
+import type { Guard, TransactionScope } from "./scope.ts";
+import { guardSqlite } from "./sqlite.ts";
 
 const MYSQL_METHODS = ["query", "execute", "beginTransaction", "commit", "rollback", "changeUser", "reset"];
 
@@ -20,8 +16,7 @@ export function guardDriver(tx: object, scope: TransactionScope): Guard | undefi
   if (isMysql2(tx)) return { tx: mysql2View(tx, scope), hasServer: true };
   if ("execute" in tx && "connection" in tx && isMysql2(tx.connection))
     return { tx: mysql2PromiseView(tx, tx.connection, scope), hasServer: true };
-  if ("exec" in tx && "loadExtension" in tx)
-    return { tx: sqliteView(tx, scope), hasServer: false, finish: () => scope.streams.endAll(undefined) };
+  if ("exec" in tx && "loadExtension" in tx) return guardSqlite(tx, scope);
   if ("exec" in tx && "listen" in tx && "closed" in tx) return { tx: pgliteView(tx, scope), hasServer: true };
   return guardPostgresJs(tx, scope);
 }
@@ -102,65 +97,4 @@ function failMysql2Command(error: Error, parameters: unknown[]): unknown {
     return rows;
   }
   return Object.assign(command, { stream });
-}
-
-/** Whether `tx` is a database of node:sqlite or better-sqlite3 that has no open transaction. */
-export function hasLeftTransaction(tx: unknown): boolean {
-  const { isTransaction, inTransaction = isTransaction, applyChangeset } = Object(tx) as Record<string, unknown>;
-  if (inTransaction === undefined && applyChangeset !== undefined) return canBegin(originalOf(tx as SqliteDatabase));
-  return inTransaction === false;
-}
-
-/** node:sqlite has no `isTransaction` before Node.js 22.16, but BEGIN fails within a transaction. */
-function canBegin(database: SqliteDatabase): boolean {
-  try {
-    database.prepare("BEGIN").all();
-  } catch {
-    return false;
-  }
-  // A COMMIT would fail while a writing statement is being read.
-  database.prepare("ROLLBACK").all();
-  return true;
-}
-
-/** SQLite would run a statement after the end of its transaction. One that bypasses `tx` can cause that end too. */
-export function refuseOutsideTransaction(database: unknown, scope: TransactionScope): void {
-  if (!scope.fate.isRolledBack && hasLeftTransaction(database)) scope.fate.noteEnd("unknown");
-  scope.refuseAfterRollback();
-}
-
-/** node:sqlite and better-sqlite3. */
-function sqliteView(database: object, scope: TransactionScope): object {
-  function runIn(current: TransactionScope, sql: unknown, proceed: () => unknown): unknown {
-    current.assertOpen(sql);
-    refuseOutsideTransaction(database, current);
-    try {
-      return asOwner(database, proceed);
-    } catch (error) {
-      // RAISE(ROLLBACK), OR ROLLBACK and a full disk end the transaction. Later statements would commit separately.
-      if (hasLeftTransaction(database)) current.fate.noteEnd("rolled back", error);
-      throw error;
-    }
-  }
-  const run: Interceptor = (proceed, [sql]) => runIn(scope, sql, proceed);
-  const prepare: Interceptor = (proceed, [sql]) => {
-    const statement = originalOf(runIn(scope, undefined, proceed) as object);
-    // Programs cache prepared statements, so a later transaction on the database may use one too.
-    const currentScope = (): TransactionScope => callerScopeOn(database) ?? scope;
-    const runPrepared: Interceptor = (execute) => runIn(currentScope(), sql, execute);
-    const iterate: Interceptor = (start) => {
-      const rows = runPrepared(start, []) as Iterator<unknown>;
-      // Until a writing statement is reset, no transaction on the connection can commit.
-      currentScope().streams.addEnding(statement, () => rows.return?.());
-      return viewOf(rows, intercepted(rows, ["next"], runPrepared));
-    };
-    return viewOf(statement, {
-      ...intercepted(statement, ["run", "get", "all"], runPrepared),
-      ...intercepted(statement, ["iterate"], iterate),
-    });
-  };
-  return viewOf(database, {
-    ...intercepted(database, ["exec", "pragma", "applyChangeset"], run),
-    ...intercepted(database, ["prepare", "createTagStore"], prepare),
-  });
 }

@@ -1,9 +1,10 @@
 /** Keeps an ORM from sending a statement of the callback after the callback has settled. */
 import { isOnServer } from "../mysql/connection.ts";
 import { isCommitOrRollback } from "../transaction/ending.ts";
-import { guardDriver, hasLeftTransaction, refuseOutsideTransaction } from "./drivers.ts";
+import { guardDriver } from "./drivers.ts";
 import { callingEach, hasMethods, intercept, type Method } from "./intercept.ts";
 import type { Guard, TransactionScope } from "./scope.ts";
+import { hasLeftTransaction, refuseOutsideTransaction } from "./sqlite.ts";
 import { guardTypeorm, type QueryRunner } from "./typeorm.ts";
 
 interface DrizzleTransaction {
