@@ -134,12 +134,12 @@ test("a backward step of the clock does not prolong the pause by that step", asy
   await untilOpen(server.url);
 });
 
-test("a subscriber pauses when it takes over, and connecting to it earlier writes nothing", async (t) => {
+test("a subscriber pauses when it takes over, and until then refuses clients without a write", async (t) => {
   const publisher = await usedServer(t, { settings: { wal_level: "logical" } });
   await publisher.query("CREATE PUBLICATION feed FOR ALL TABLES");
   const subscriber = await startSubscriber(publisher, "feed", schemaSql());
   t.after(() => subscriber.stop());
-  await (await clientOf(t, subscriber.server.url)).close();
+  await assert.rejects(clientOf(t, subscriber.server.url), { code: "CONFIG", message: /subscription subscriber/ });
   assert.deepEqual(await subscriber.server.query(MARKERS), await publisher.query(MARKERS));
   await subscriber.promote();
   assert.equal(await stateForNewClient(subscriber.server.url), "failover");
