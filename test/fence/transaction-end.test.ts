@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { DatabaseSync, StatementSync } from "node:sqlite";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
 import { connect } from "../../src/index.ts";
 
@@ -155,3 +156,28 @@ for (const name of ["fencedTransaction", "the adapter"]) {
     assert.equal(count(), 2);
   });
 }
+
+test("a callback that its transaction has abandoned does not restart a cached statement when it ends", async (t) => {
+  const { database, fenced, count } = await setUp(t);
+  const [prepared, resumed] = [Promise.withResolvers(), Promise.withResolvers()];
+  async function transaction(body) {
+    database.exec("BEGIN");
+    body(database).catch(() => {});
+    await prepared.promise;
+    database.exec("ROLLBACK");
+  }
+  async function abandoned(tx) {
+    const statement = tx.prepare("INSERT INTO note VALUES (NULL), (NULL) RETURNING n");
+    statement.iterate();
+    prepared.resolve(statement);
+    await resumed.promise;
+  }
+  await assert.rejects(fenced(abandoned, { transaction }), { code: "CONFIG" });
+  await fenced(async () => {
+    for (const _ of (await prepared.promise).iterate()) {
+      resumed.resolve();
+      await setImmediate();
+    }
+  });
+  assert.equal(count(), 2);
+});

@@ -9,7 +9,7 @@ import { isPrisma8, prismaLimits, queryPrisma8, refuseUnboundedLeak, sharesConne
 import { callerScopeOn } from "../guards/scope.ts";
 import { libraries, type Library, ownTransaction } from "./own-transaction.ts";
 import { ignoreSessionErrors } from "./session-errors.ts";
-import { reservingWrites } from "./sqlite-writes.ts";
+import { reservingWrites, rollBack } from "./sqlite-writes.ts";
 import { asKyselyQuery, asPositional, asTemplate } from "./statement-forms.ts";
 
 type Values = (string | Buffer)[];
@@ -142,7 +142,8 @@ export const adapters = {
    */
   sqlite<Tx extends SqliteDatabase>(database: Tx): SqlAdapter<Tx> {
     if (typeof database?.prepare !== "function") throw new TypeError("the adapter requires a SQLite database");
-    const execute = async (sql: string): Promise<unknown> => database.exec(sql);
+    const execute = async (sql: string): Promise<unknown> =>
+      sql === "ROLLBACK" ? rollBack(database) : database.exec(sql);
     const begin = async (body: Body<Tx>): Promise<unknown> => {
       // A transaction that a callback starts would have to wait for that callback's own.
       if (callerScopeOn(database)?.isOpen === true)

@@ -8,6 +8,9 @@ import { descendFrom, descendsFrom, leave } from "../guards/ancestors.ts";
 
 interface Database {
   readonly isOpen?: boolean;
+  readonly inTransaction?: boolean;
+  exec(sql: string): unknown;
+  unsafeMode?(isUnsafe: boolean): unknown;
   prepare(sql: string): object;
 }
 
@@ -54,6 +57,21 @@ export function asOwner<T>(database: object, write: () => T): T {
     return write();
   } finally {
     setReadOnly(database as Database, true);
+  }
+}
+
+/** better-sqlite3 refuses a ROLLBACK while an iterator is open. Later writes would then join the transaction. */
+export function rollBack(database: Database): void {
+  try {
+    database.exec("ROLLBACK");
+  } catch (error) {
+    if (database.inTransaction !== true || database.unsafeMode === undefined) throw error;
+    database.unsafeMode(true);
+    try {
+      database.exec("ROLLBACK");
+    } finally {
+      database.unsafeMode(false);
+    }
   }
 }
 

@@ -43,6 +43,7 @@ export class Streams {
 
   endAll(error: Error | undefined): void {
     for (const end of this.#endings.values()) end(error);
+    this.#endings.clear();
   }
 
   /** Ends the streams whose reader has left, as at a `break` from the iterator of Drizzle. */
