@@ -62,6 +62,7 @@ export function check(
   const isCall = ({ operations: [first] }: Violation): boolean => first?.name.endsWith("()");
   return found
     .filter((violation) => violation.promise !== "L1" || !(isCall(violation) || followsStops(violation, events, shape)))
+    .filter((violation) => !(setup?.lazy && isConnecting(violation, events, promptMs)))
     .filter(({ promise }) => !(promise === "job-once" && mayLoseRecords))
     .map((violation) => ({
       check: violation.promise,
@@ -70,6 +71,19 @@ export function check(
       requestIds: violation.operations.map(({ id }) => id),
       draw: () => draw(assemble(events), violation),
     }));
+}
+
+/** A lazy manager's first call also connects and checks the server, for which it gets the time of one more handoff. */
+function isConnecting(
+  { promise, operations, toMs }: Violation,
+  events: readonly HistoryEvent[],
+  promptMs: number,
+): boolean {
+  if (promise !== "prompt-grant") return false;
+  const own = assemble(events).operations.filter(
+    ({ process, name }) => process === operations[0].process && name !== "connect()",
+  );
+  return toMs <= Math.min(...own.map(({ requestedAtMs }) => requestedAtMs)) + 2 * promptMs;
 }
 
 /** After a fault of a server or a connection, the store may be unable to tell that a waiter has disconnected. */
