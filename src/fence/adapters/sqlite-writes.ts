@@ -66,6 +66,7 @@ export function rollBack(database: Database): void {
     database.exec("ROLLBACK");
   } catch (error) {
     if (database.inTransaction !== true || database.unsafeMode === undefined) throw error;
+    // Changing the mode expires prepared statements, so the open iterator can fail with SQLITE_ABORT_ROLLBACK.
     database.unsafeMode(true);
     try {
       database.exec("ROLLBACK");
