@@ -35,10 +35,10 @@ import { counts, findingsOf, summary } from "./test-runner/summary.ts";
 const SLOW_FILES =
   /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|jobs\/year-|fence\/atomicity|engine-kit\/retries/;
 const FAST_FILES =
-  /^test\/(core(?!\/jobs\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory(-loss)?|web-locks)\./;
+  /^test\/(core|jobs(?!\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory(-loss)?|web-locks)\./;
 /** Simulations, models, compilers and checks of histories. They use no server, and no real timer decides their result. */
 const UNTIMED_FILES =
-  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(consumers\/declarations|core\/(jobs\/(cron|outages|scheduler|schedule-properties)|recipes\/model|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
+  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(consumers\/declarations|jobs\/(cron|outages|scheduler|schedule-properties)|core\/(recipes\/model|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
 /** With `--all`, these saturate the machine for minutes, and their verdicts assume that nothing else does. */
 const SOLITARY_FILES = [
   "test/conformance/dynamodb-moto-long.test.ts",
@@ -66,7 +66,7 @@ const RELEASE_FILES = [
   "test/cli/run-deadline-long.test.ts",
   "test/fence/orms-long.test.ts",
   // The properties of schedules, transactions and outages, with more programs than in the gate.
-  "test/core/jobs/schedule-properties-long.test.ts",
+  "test/jobs/schedule-properties-long.test.ts",
   "test/fence/atomicity-long.test.ts",
   "test/simulation/outages-long.test.ts",
   // Regression tests for an orphaned lock, a lost lock and two holders.

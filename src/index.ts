@@ -8,7 +8,7 @@ import { engineForUrl } from "./engines/registry.ts";
 import { type LockManager, openLockManager } from "./core/locks/manager/lock-manager.ts";
 import { type ConnectOptions, describe } from "./core/locks/options.ts";
 import { diagnoseEngine } from "./core/locks/manager/diagnose-engine.ts";
-import { clearJob, jobStatus, oncePer } from "./core/jobs/scheduled-jobs.ts";
+import { clearJob, jobStatus, oncePer } from "./jobs/run/scheduled-jobs.ts";
 
 /**
  * Connects to a store and returns a lock manager.
@@ -111,6 +111,6 @@ export type {
   JobSummaryOptions,
   JobWarning,
   ScheduledJobs,
-} from "./core/jobs/job.ts";
-export type { JobPeriod } from "./core/jobs/period.ts";
+} from "./jobs/job.ts";
+export type { JobPeriod } from "./jobs/calendar/period.ts";
 export { type EngineFactory, registerEngine } from "./engines/registry.ts";

@@ -3,7 +3,7 @@
  * only the engine that the program imports. Its classes are those of `holdfast`, which also exports all types.
  */
 import type { Finding } from "./core/diagnostics/finding.ts";
-import { clearJob, jobStatus, oncePer } from "./core/jobs/scheduled-jobs.ts";
+import { clearJob, jobStatus, oncePer } from "./jobs/run/scheduled-jobs.ts";
 import type { Engine } from "./core/contract/engine.ts";
 import { diagnoseEngine } from "./core/locks/manager/diagnose-engine.ts";
 import { type LockManager, openLockManager } from "./core/locks/manager/lock-manager.ts";

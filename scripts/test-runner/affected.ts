@@ -15,7 +15,7 @@ const RULES: readonly (readonly [RegExp, string])[] = [
   [/^src\/(?:engines|clients)\/(redlock|zookeeper|mongodb|dynamodb|kubernetes)\//, "$1"],
   [/^src\/core\/record\//, "record mongodb dynamodb kubernetes"],
   [/^src\/engines\/sqlite\//, "sqlite cli"],
-  [/^src\/core\/jobs\//, "jobs cli integrations opentelemetry conformance/memory"],
+  [/^src\/jobs\//, "jobs cli integrations opentelemetry conformance/memory"],
   [/^src\/cli\//, "cli doctor"],
   [/^src\/integrations\/nest\//, "nest"],
   [/^src\/(?:integrations\/)?(fence|thread|opentelemetry|redlock-compat)\//, "$1"],

@@ -1,6 +1,6 @@
 /** `holdfast clear NAME`: allows a scheduled job to run again in the current period. */
-import { describePeriod } from "../core/jobs/job-warnings.ts";
-import type { JobPeriod } from "../core/jobs/period.ts";
+import { describePeriod } from "../jobs/checks/job-warnings.ts";
+import type { JobPeriod } from "../jobs/calendar/period.ts";
 import { describeJob, forgetJob, type LockManager, LockTimeoutError } from "../index.ts";
 import { type Arguments, readName } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";

@@ -1,5 +1,5 @@
 /** The health of scheduled jobs as JSON, as a table and as sentences. */
-import { isoTime } from "../core/jobs/time-zone.ts";
+import { isoTime } from "../jobs/calendar/time-zone.ts";
 import type { JobLastRun, JobSummary } from "../index.ts";
 import { describeMs } from "./duration.ts";
 import type { OutputStyle } from "./output.ts";

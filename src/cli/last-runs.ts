@@ -3,7 +3,7 @@
  */
 import { appendFileSync, existsSync, readFileSync, renameSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { isoTime } from "../core/jobs/time-zone.ts";
+import { isoTime } from "../jobs/calendar/time-zone.ts";
 import { inheritOwner } from "../platform/file-access.ts";
 import { stateDirectory } from "../platform/state-directory.ts";
 import { parseJson } from "../runtime/json.ts";

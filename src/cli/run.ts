@@ -7,7 +7,7 @@ import { systemClock } from "../runtime/clock.ts";
 import { LockLostError } from "../runtime/errors.ts";
 import { isRetryable, temporaryConditionOf } from "../runtime/temporary-condition.ts";
 import { MAX_LABEL_LENGTH } from "../core/contract/client.ts";
-import { FROM_CLI } from "../core/jobs/scheduled-jobs.ts";
+import { FROM_CLI } from "../jobs/run/scheduled-jobs.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";

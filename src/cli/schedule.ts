@@ -1,15 +1,15 @@
 /** The options and messages of scheduled jobs, shared by `run`, `show` and `clear`. */
-import type { CronSchedule, JobSchedule, JobStatus } from "../core/jobs/job.ts";
-import { describePeriod } from "../core/jobs/job-warnings.ts";
-import type { JobPeriod } from "../core/jobs/period.ts";
+import type { CronSchedule, JobSchedule, JobStatus } from "../jobs/job.ts";
+import { describePeriod } from "../jobs/checks/job-warnings.ts";
+import type { JobPeriod } from "../jobs/calendar/period.ts";
 import {
   checkSchedule,
   checkUnambiguous,
   type Occurrence,
   occurrenceAt,
   type Schedule,
-} from "../core/jobs/schedule.ts";
-import { DAY_MS, firstInstant, isoTime, localClock } from "../core/jobs/time-zone.ts";
+} from "../jobs/calendar/schedule.ts";
+import { DAY_MS, firstInstant, isoTime, localClock } from "../jobs/calendar/time-zone.ts";
 import { describeJob, type LockManager } from "../index.ts";
 import { type Arguments, UsageError } from "./arguments.ts";
 import { say } from "./report.ts";

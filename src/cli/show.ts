@@ -2,7 +2,7 @@
  * `holdfast show NAME`: the holders and waiters, what the holders wait for, the current period of a scheduled job, and
  * the last runs.
  */
-import { describePeriod } from "../core/jobs/job-warnings.ts";
+import { describePeriod } from "../jobs/checks/job-warnings.ts";
 import { describeJob, type LockInfo, type LockManager } from "../index.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { NotSupportedError } from "../runtime/errors.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
 import { startRedis } from "../../servers/redis.ts";
-import { dailyTickIn } from "../core/jobs/daily-tick.ts";
+import { dailyTickIn } from "../jobs/daily-tick.ts";
 import { folder, holdfast, pause, start, until } from "./command-line.ts";
 
 requireFacility("posix");

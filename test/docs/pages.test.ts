@@ -86,7 +86,7 @@ test("every error code and every warning of the source is explained", () => {
   const codes = [
     ...errors.matchAll(/"(\w+)"/g),
     ...source.matchAll(/(?:code(?:: | = )|warn(?:Once|AtExit)?\(\s*)"(HOLDFAST_\w+)"/gi),
-    ...read("src/core/jobs/job-warnings.ts").matchAll(/"(HOLDFAST_\w+)"/g),
+    ...read("src/jobs/checks/job-warnings.ts").matchAll(/"(HOLDFAST_\w+)"/g),
   ];
   const reasons = /type LossReason =([^;]+);/.exec(read("src/runtime/errors.ts"))?.[1] ?? "";
   const words = [...codes, ...reasons.matchAll(/"([\w-]+)"/g)].map(([, word = ""]) => word);

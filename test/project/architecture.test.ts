@@ -67,8 +67,8 @@ const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   "core/contract": CONTRACT,
   "core/lease": CONTRACT,
   "core/record": [...CONTRACT, "core/lease"],
-  "core/locks": [...CONTRACT, "core/jobs"],
-  "core/jobs": [...CONTRACT, "core/locks"],
+  "core/locks": [...CONTRACT, "jobs"],
+  jobs: [...CONTRACT, "core/locks"],
   core: [...CONTRACT, "core/lease", "core/record"],
   "clients/redis": BASE,
   "clients/sql": BASE,
@@ -76,14 +76,14 @@ const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   fence: [...CONTRACT, ...CLIENTS, "core/locks"],
   "engines/": [...CONTRACT, "core/lease", "core/record", ...CLIENTS],
   engines: [...CONTRACT, "engines/"],
-  slim: [...CONTRACT, "core/locks", "core/jobs"],
-  index: [...CONTRACT, "engines", "core/locks", "core/jobs"],
+  slim: [...CONTRACT, "core/locks", "jobs"],
+  index: [...CONTRACT, "engines", "core/locks", "jobs"],
   "integrations/redlock-compat": [...CONTRACT, "index", "clients/redis", "engines/", "core/locks/recipes/lock-set.ts"],
-  "integrations/opentelemetry": [...BASE, "index", "fence", "core/jobs"],
-  "integrations/nest": [...BASE, "index", "core/locks", "core/jobs"],
+  "integrations/opentelemetry": [...BASE, "index", "fence", "jobs"],
+  "integrations/nest": [...BASE, "index", "core/locks", "jobs"],
   thread: [...CONTRACT, "core/lease", "engines"],
   testing: [...CONTRACT, "core/lease"],
-  cli: [...CONTRACT, "index", "core/jobs", "engines", "engines/", "fence", "clients/zookeeper"],
+  cli: [...CONTRACT, "index", "jobs", "engines", "engines/", "fence", "clients/zookeeper"],
 };
 
 function mayImport(from: string, target: string): boolean {
@@ -174,7 +174,7 @@ test("server clients are never imported by the core, and elsewhere only on deman
     if (name in BUNDLED) return dynamic || BUNDLED[name] === "always";
     if (name in peerDependencies) return dynamic && /^src\/(engines|clients|fence)\//.test(from);
     // A dependency must not slow down programs that do not use it.
-    return name in dependencies && dynamic && from.startsWith("src/core/jobs/");
+    return name in dependencies && dynamic && from.startsWith("src/jobs/");
   };
   const wrong = source.flatMap((from) =>
     importsOf(read(from))

@@ -1,8 +1,8 @@
 /** `holdfast run` with a schedule: runs the command unless its period is claimed, and reports the outcome. */
-import type { CronJobOptions, JobCallback, JobOptions, JobWarning } from "../../core/jobs/job.ts";
-import { describeFailure, describePeriod, JOB_WARNINGS } from "../../core/jobs/job-warnings.ts";
-import { defaultOutageMs } from "../../core/jobs/scheduled-jobs.ts";
-import { isoTime } from "../../core/jobs/time-zone.ts";
+import type { CronJobOptions, JobCallback, JobOptions, JobWarning } from "../../jobs/job.ts";
+import { describeFailure, describePeriod, JOB_WARNINGS } from "../../jobs/checks/job-warnings.ts";
+import { defaultOutageMs } from "../../jobs/run/scheduled-jobs.ts";
+import { isoTime } from "../../jobs/calendar/time-zone.ts";
 import type { LockManager } from "../../index.ts";
 import type { Arguments } from "../arguments.ts";
 import { EXIT, Failure, QuietExit } from "../exit-codes.ts";

@@ -1,6 +1,6 @@
 /** The messages of `holdfast run` about a busy lock. */
 import { isatty } from "node:tty";
-import { isoTime } from "../../core/jobs/time-zone.ts";
+import { isoTime } from "../../jobs/calendar/time-zone.ts";
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import type { LockManager } from "../../index.ts";
 import { Failure, QuietExit } from "../exit-codes.ts";

@@ -1,8 +1,8 @@
 /** The exports that `holdfast` and `holdfast/slim` have in common. */
-export { pauseJob, resumeJob, triggerJob } from "../jobs/job-commands.ts";
-export { describeJob, forgetJob, listJobs } from "../jobs/job-summary.ts";
-export type { ScheduleJobOptions } from "../jobs/job.ts";
-export { scheduleJob } from "../jobs/scheduler/schedule-job.ts";
+export { pauseJob, resumeJob, triggerJob } from "../../jobs/operate/job-commands.ts";
+export { describeJob, forgetJob, listJobs } from "../../jobs/operate/job-summary.ts";
+export type { ScheduleJobOptions } from "../../jobs/job.ts";
+export { scheduleJob } from "../../jobs/scheduler/schedule-job.ts";
 export type { LockManager } from "./manager/lock-manager.ts";
 export { singleFlight } from "./recipes/single-flight.ts";
 export { waitUntilFree } from "./recipes/wait-until-free.ts";

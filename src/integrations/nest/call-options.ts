@@ -1,7 +1,7 @@
 /** The options of one call of a locked method. With `@Cron`, they depend on who calls it. */
-import { checkWindow, maxLengthMs } from "../../core/jobs/period.ts";
-import { checkSchedule, occurrenceAt } from "../../core/jobs/schedule.ts";
-import { JOB_OPTIONS } from "../../core/jobs/scheduled-jobs.ts";
+import { checkWindow, maxLengthMs } from "../../jobs/calendar/period.ts";
+import { checkSchedule, occurrenceAt } from "../../jobs/calendar/schedule.ts";
+import { JOB_OPTIONS } from "../../jobs/run/scheduled-jobs.ts";
 import { checkObject, REQUEST_OPTIONS } from "../../core/locks/options.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { type CronLock, cronLockOf } from "./cron-decorator.ts";

@@ -1,6 +1,6 @@
 /** The `@Lock` method decorator. */
 import { Inject } from "@nestjs/common";
-import { failedBefore, skipped } from "../../core/jobs/job-warnings.ts";
+import { failedBefore, skipped } from "../../jobs/checks/job-warnings.ts";
 import {
   ConfigError,
   type CronJobOptions,

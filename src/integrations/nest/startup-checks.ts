@@ -8,8 +8,8 @@ import {
   type Schedule,
   type ScheduleOptions,
   ticksOf,
-} from "../../core/jobs/schedule.ts";
-import { DAY_MS, HOUR_MS } from "../../core/jobs/time-zone.ts";
+} from "../../jobs/calendar/schedule.ts";
+import { DAY_MS, HOUR_MS } from "../../jobs/calendar/time-zone.ts";
 import { ConfigError } from "../../index.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { checkOptionNames } from "./call-options.ts";

@@ -1,6 +1,6 @@
 /** Remembers by when each job that this process has attempted must be handled again. */
 import type { Attributes, ObservableResult } from "@opentelemetry/api";
-import { MAX_EARLY_MS } from "../../core/jobs/period.ts";
+import { MAX_EARLY_MS } from "../../jobs/calendar/period.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import type { JobEvent } from "../../index.ts";
 

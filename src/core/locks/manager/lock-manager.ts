@@ -2,9 +2,9 @@
 import { acceptedRisks } from "../../../config/accept.ts";
 import { detached } from "../../../runtime/context.ts";
 import { NotSupportedError } from "../../../runtime/errors.ts";
-import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../../jobs/job.ts";
-import type { JobPeriod } from "../../jobs/period.ts";
-import type { clearJob, jobStatus, oncePer } from "../../jobs/scheduled-jobs.ts";
+import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../../../jobs/job.ts";
+import type { JobPeriod } from "../../../jobs/calendar/period.ts";
+import type { clearJob, jobStatus, oncePer } from "../../../jobs/run/scheduled-jobs.ts";
 import { READ_BYTES } from "./backlog.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
 import type { Engine, Traits } from "../../contract/engine.ts";

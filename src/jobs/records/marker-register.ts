@@ -1,0 +1,58 @@
+/**
+ * A replaceable JSON value in the labels of two markers. Replacing a marker takes a deletion and a write, so writers
+ * alternate between the two: neither a reader nor a crash can then find the value missing. The higher version wins.
+ *
+ * A draft is stored under another key than `value`, so that the previous release takes the register for empty. Its first
+ * write then starts again at version 1, so any other value outranks a draft.
+ */
+import { parseJson } from "../../runtime/json.ts";
+import type { Client } from "../../core/contract/engine.ts";
+import type { Marker, Markers } from "../../core/contract/markers.ts";
+import { labelled, withLabel } from "../../core/locks/codec.ts";
+
+export interface Versioned<T> {
+  /** Its parity selects the marker. */
+  readonly version: number;
+  readonly value: T;
+  readonly isDraft: boolean;
+  readonly marker: Marker;
+}
+
+export class MarkerRegister<T> {
+  readonly #markers: Markers;
+  readonly #nameOf: (slot: number) => string;
+
+  constructor(markers: Markers, nameOf: (slot: number) => string) {
+    this.#markers = markers;
+    this.#nameOf = nameOf;
+  }
+
+  async read(): Promise<Versioned<T> | null> {
+    const markers = await Promise.all([0, 1].map((slot) => this.#markers.get(this.#nameOf(slot))));
+    const values = markers.flatMap((marker) => parseVersioned<T>(marker) ?? []);
+    return (
+      values.sort((left, right) => Number(left.isDraft) - Number(right.isDraft) || right.version - left.version)[0] ??
+      null
+    );
+  }
+
+  /** `version` must follow the one that the caller read under its lock. Idempotent. */
+  async write(version: number, value: T, ttlMs: number, client: Client, isDraft: boolean = false): Promise<void> {
+    const name = this.#nameOf(version % 2);
+    await this.#markers.delete(name);
+    const label = JSON.stringify(isDraft ? { version, draft: value } : { version, value });
+    await this.#markers.set(name, Math.ceil(ttlMs), withLabel(client, label));
+  }
+
+  async delete(): Promise<void> {
+    await Promise.all([0, 1].map((slot) => this.#markers.delete(this.#nameOf(slot))));
+  }
+}
+
+/** Undefined for a marker in any other format. */
+export function parseVersioned<T>(marker: Marker | null): Versioned<T> | undefined {
+  if (marker === null) return undefined;
+  const stored = (parseJson(labelled(marker.client).label) ?? {}) as { version: number; value?: T; draft?: T };
+  const { version, draft, value = draft } = stored;
+  return Number.isSafeInteger(version) && value ? { version, value, isDraft: draft !== undefined, marker } : undefined;
+}

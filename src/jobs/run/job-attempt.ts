@@ -1,0 +1,114 @@
+/** One call of `oncePer`, and the checks that compare it with the job's records. */
+import type { Requests } from "../../core/locks/manager/requests.ts";
+import { recordOutOfTime } from "../checks/clock-check.ts";
+import { daylightSavingRisk, refuseDroppedTick } from "../checks/daylight-saving.ts";
+import type { JobCallback, JobDone, JobFailed, JobResult, JobRunning, JobWarning } from "../job.ts";
+import type { JobHistory } from "../records/job-history.ts";
+import type { JobRecords, JobState } from "../records/job-records.ts";
+import * as warnings from "../checks/job-warnings.ts";
+import { type DeadRun, findDeadRun, findMissedTicks, missedWarning } from "../checks/lost-work.ts";
+import { offTick } from "../checks/off-tick.ts";
+import type { Occurrence } from "../calendar/schedule.ts";
+
+/** The validated arguments of `oncePer`. */
+export interface JobAttempt<T> {
+  readonly callback: JobCallback<T>;
+  readonly retryFailed: boolean;
+  readonly backfill: boolean;
+  /** The call names no time zone for its expression. */
+  readonly usesHostZone: boolean;
+  /** See `FROM_CLI`. */
+  readonly isFromCli: boolean;
+  readonly scheduler: SchedulerRules | undefined;
+  readonly warn: (warning: JobWarning | undefined) => void;
+}
+
+/** What `scheduleJob` adds to an attempt. It reports a skipped tick itself, and needs no outcome of a claim. */
+export interface SchedulerRules {
+  readonly startedBy: "tick" | "trigger";
+  /** The tick is not skipped yet if it finds the run of another period. */
+  readonly mayWait: boolean;
+  /** The scheduler passes the zone that the host had at its start. */
+  readonly usesHostZone?: boolean;
+  readonly retryDelayMs?: number | undefined;
+  /** The scheduler reports the ticks from this time on. */
+  readonly watchedFromMs?: number;
+  /** Repeats under the job's lock the checks whose facts another replica can change. If false, the result is "running". */
+  readonly mayRun: (history: JobHistory | undefined) => Promise<boolean>;
+  readonly onDeadRun: (run: DeadRun) => void;
+}
+
+/** The period that a call has selected. */
+export interface Selection {
+  readonly requests: Requests;
+  readonly records: JobRecords;
+  readonly name: string;
+  readonly occurrence: Occurrence;
+  /** The time on this host before any wait. */
+  readonly calledAtMs: number;
+}
+
+/** A manual run has a run key or is a backfill. Neither a pause nor the checks of the schedule apply to it. */
+export function isManual({ period }: Occurrence, { backfill }: JobAttempt<unknown>): boolean {
+  return period.startMs === null || backfill;
+}
+
+/** Whether the run of another period has made this call give up its own. */
+export function isSkipped<T>(
+  result: JobResult<T>,
+  { scheduler }: JobAttempt<unknown>,
+): result is JobRunning & { skipped: true } {
+  return result.status === "running" && result.skipped && !scheduler?.mayWait;
+}
+
+export async function checkSchedule(
+  { requests, name, occurrence, calledAtMs }: Selection,
+  { retryFailed }: JobAttempt<unknown>,
+  state: JobState | null,
+  isClaimed: boolean,
+): Promise<JobWarning | undefined> {
+  const facts = { retryFailed, isClaimed, history: state?.history?.value, calledAtMs, caller: requests };
+  const disagreement = state && (await warnings.disagreement(name, occurrence, state));
+  const risk = isClaimed ? undefined : daylightSavingRisk(name, occurrence);
+  return disagreement ?? risk ?? (await offTick(name, occurrence, facts));
+}
+
+/** The warnings that the schedule or a clock may be the reason why an attempt did not run. Rejects with `ConfigError` if daylight saving time is. */
+export async function checkUnrun(
+  selection: Selection,
+  attempt: JobAttempt<unknown>,
+  state: JobState | null,
+  result: JobDone | JobFailed | JobRunning,
+): Promise<JobWarning[]> {
+  const { requests, name, occurrence } = selection;
+  const found = [await checkSchedule(selection, attempt, state, result.status !== "running")];
+  if (result.status !== "running") {
+    const nowMs = requests.clock.wallMs();
+    // The history has the time on a host's clock, which is comparable even if the store's clock is wrong.
+    const run = state?.history?.value.run;
+    const claimedAtMs = run?.id === occurrence.id ? run.startMs : result.sinceMs;
+    refuseDroppedTick(requests, name, occurrence, claimedAtMs);
+    found.push(recordOutOfTime(name, result, nowMs), warnings.claimedEarlier(name, occurrence, claimedAtMs, nowMs));
+  }
+  return found.filter((warning) => warning !== undefined);
+}
+
+/** Reports what the start of this run removes from the history. The caller holds the job's lock. */
+export async function reportLostWork(
+  { requests, records, name, occurrence }: Selection,
+  { scheduler, warn }: JobAttempt<unknown>,
+  history: JobHistory,
+): Promise<void> {
+  const { id, period } = occurrence;
+  // The ticks of another scheduler are known only from what its calls claim.
+  if (period.startMs !== null && (scheduler !== undefined || history.scheduledMs !== undefined)) {
+    const untilMs = Math.min(period.startMs, scheduler?.watchedFromMs ?? requests.clock.wallMs());
+    const missed = await findMissedTicks(records, history, untilMs);
+    warn(missed && missedWarning(name, missed));
+  }
+  const deadRun = findDeadRun(name, history);
+  // A run that claims first and has left its period unclaimed never began its work.
+  if (deadRun === undefined || (history.run?.id === id && !history.run.claimsOnSuccess)) return;
+  if (scheduler === undefined) warn(warnings.failed(name, warnings.describePeriod(deadRun.period), deadRun.error));
+  else scheduler.onDeadRun(deadRun);
+}

@@ -1,0 +1,53 @@
+/** Retries one step of a run that holds the job's lock, because giving up would drop the period or run it again. */
+import { Backoff } from "../../runtime/backoff.ts";
+import { sleep } from "../../runtime/clock.ts";
+import { ClientClosedError, warnOfClosedClient } from "../../runtime/closed-client.ts";
+import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.ts";
+import type { Obstacle } from "../../core/contract/engine.ts";
+import { noteFailure, noteResponse } from "../../core/contract/obstacle.ts";
+import { maxPauseMs } from "../../core/contract/wait-policy.ts";
+import type { ManagedEngine } from "../../core/locks/manager/managed-engine.ts";
+
+const MIN_ATTEMPTS = 12;
+
+export interface RetryPolicy {
+  readonly engine: ManagedEngine;
+  /** Ends the retries, but still allows a first attempt. */
+  readonly lockSignal: AbortSignal;
+  /** Whether the caller is still willing to wait for a store that lacks capacity. */
+  readonly mayWait: () => boolean;
+  /** How long to retry, if that is longer than `MIN_ATTEMPTS` take. */
+  readonly minMs: number;
+  /** Present before the callback starts. Once its signal has aborted, the lock is released and nothing may be sent. */
+  readonly storeWait?: {
+    readonly ms: number;
+    readonly signal: AbortSignal;
+    readonly obstacle: Obstacle;
+  };
+}
+
+export async function retry<T>(policy: RetryPolicy, operation: () => Promise<T>): Promise<T> {
+  const { engine, lockSignal, mayWait, minMs, storeWait } = policy;
+  const { clock } = engine;
+  const untilMs = clock.monotonicMs() + minMs;
+  const backoff = new Backoff(clock, 50, maxPauseMs(2_000, storeWait?.ms));
+  for (let attempts = 1; ; attempts++) {
+    storeWait?.signal.throwIfAborted();
+    try {
+      const result = await operation();
+      noteResponse(storeWait?.obstacle);
+      return result;
+    } catch (error) {
+      if (error instanceof ClientClosedError) {
+        warnOfClosedClient(error, "a job cannot be recorded and may run again");
+        // Otherwise the application may be about to reconnect its client.
+        if (engine.isShuttingDown) throw error;
+      }
+      const isExhausted = attempts >= MIN_ATTEMPTS && clock.monotonicMs() >= untilMs;
+      if (isBackpressure(error) && mayWait()) engine.warnOfRetry(error);
+      else if (!isRetryable(error) || isExhausted) throw error;
+      noteFailure(storeWait?.obstacle, error);
+    }
+    await sleep(clock, backoff.next(), lockSignal);
+  }
+}

@@ -1,0 +1,213 @@
+/** What a run writes while it holds the job's lock: its start, the claim of its period, and its end. */
+import { ClosedError, LockLostError } from "../../runtime/errors.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
+import type { Client } from "../../core/contract/engine.ts";
+import { MAX_MARKER_TTL_MS } from "../../core/contract/markers.ts";
+import { labelled } from "../../core/locks/codec.ts";
+import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
+import { closedInstead, type Hold } from "../../core/locks/holds/hold.ts";
+import type { Requests } from "../../core/locks/manager/requests.ts";
+import { tokenTimeMs, wrongClock } from "../checks/clock-check.ts";
+import type { JobWarning } from "../job.ts";
+import { registerJob } from "../records/job-directory.ts";
+import { errorOf } from "../records/job-error.ts";
+import { afterEnd, afterStart, type JobHistory, type RunEnd, type RunMode } from "../records/job-history.ts";
+import { type JobRecords, type JobState, retentionMs, type RunOutcome } from "../records/job-records.ts";
+import * as warnings from "../checks/job-warnings.ts";
+import type { StoredRun } from "../records/recent-runs.ts";
+import { retry, type RetryPolicy } from "./retry.ts";
+import type { Occurrence } from "../calendar/schedule.ts";
+import { DAY_MS } from "../calendar/time-zone.ts";
+
+/** Losses that this process causes. They do not let another run overlap a callback that has ended. */
+const OWN_ENDINGS = new Set(["closing", "closed", "max-hold"]);
+
+/** A run that holds the job's lock. */
+export interface LockedRun {
+  readonly requests: Requests;
+  readonly records: JobRecords;
+  readonly name: string;
+  readonly occurrence: Occurrence;
+  readonly lock: HeldLock;
+  readonly hold: Hold;
+  readonly client: Client;
+  /** This host's time before it requested the lock. */
+  readonly requestedAtMs: number;
+  /** Retries for as long as the lock can last. A timer ends the caller's wait, whatever this says. */
+  readonly policy: RetryPolicy;
+  readonly warn: (warning: JobWarning | undefined) => void;
+}
+
+export class RunRecorder {
+  readonly #run: LockedRun;
+  /** As it was before this run. */
+  readonly #state: JobState;
+  readonly #history: JobHistory & { readonly run: StoredRun };
+  readonly #startedBy: RunMode["startedBy"];
+  /** The version of the history that this run wrote last. */
+  #version: number;
+  /** When the claim that this run wrote, if any, expires. Monotonic. */
+  #claimExpiresAtMs = -Infinity;
+  /** Present once a shutdown has aborted the run. Never rejects. */
+  #stopRecord: Promise<void> | undefined;
+
+  constructor(run: LockedRun, state: JobState, mode: RunMode) {
+    const { requests, name, occurrence, lock, client } = run;
+    const { label, host, pid } = labelled(client);
+    const start = { by: { label, host, pid }, token: String(lock.token), startMs: requests.clock.wallMs() };
+    let history = afterStart(state.history?.value, name, occurrence, start, mode);
+    // A run key must not replace a schedule that is known only from a client without a history, either.
+    if (history.schedule.runKey !== undefined && state.schedule !== null && state.schedule.runKey === undefined) {
+      history = { ...history, schedule: state.schedule };
+    }
+    this.#run = run;
+    this.#state = state;
+    this.#history = history;
+    this.#startedBy = mode.startedBy;
+    this.#version = state.history?.version ?? 0;
+  }
+
+  /** Precedes the claim, so that an outage here leaves the period due. */
+  async recordStart(policy: RetryPolicy): Promise<void> {
+    const { requests, records, name, occurrence, lock, client, warn } = this.#run;
+    const { schedule, run } = this.#history;
+    if (schedule.cron === undefined && schedule === occurrence.schedule) {
+      await retry(policy, () => records.writeWindow(this.#state.window, schedule, client, run.startMs));
+    }
+    try {
+      await this.#writeHistory(policy, this.#history);
+      // Concurrent, so that the check adds no round trip.
+      await Promise.all([retry(policy, () => registerJob(requests, name)), this.#checkClock()]);
+    } catch (error) {
+      if (isRetryable(error) || lock.signal.aborted) throw error;
+      warn(warnings.notRecorded(name, "the start of the run", error));
+    }
+  }
+
+  /** Writes the record that keeps the period from running again. */
+  async claim(): Promise<void> {
+    const { requests, records, occurrence, client, policy } = this.#run;
+    const remainingMs = (occurrence.period.endMs ?? 0) - requests.clock.wallMs();
+    const ttlMs = Math.min(Math.max(remainingMs, occurrence.lengthMs) + retentionMs(occurrence), MAX_MARKER_TTL_MS);
+    this.#claimExpiresAtMs = requests.clock.monotonicMs() + ttlMs;
+    await retry(policy, () => records.writeRun(occurrence.id, ttlMs, client));
+    if (occurrence.schedule.cron === undefined) return;
+    // Separate steps, so that a retry does not take the record of its own failed write for a claim.
+    const window = await retry(policy, () => records.unclaimedWindow(this.#state, occurrence));
+    if (window !== undefined) await retry(policy, () => records.claimWindow(window, client));
+  }
+
+  /**
+   * Runs `work`, and records an end as soon as a shutdown aborts it. Work that ignores its signal ends with the
+   * process, which would otherwise look like a crash.
+   */
+  async watchingForShutdown<T>(work: () => Promise<T>): Promise<T> {
+    const { requests, lock } = this.#run;
+    const onAbort = (): void => {
+      if (!isShutdown(lock.signal.reason) || !lock.isHeld()) return;
+      this.#stopRecord = this.#recordStop();
+      requests.lifecycle.finishBeforeClose(this.#stopRecord);
+    };
+    if (lock.signal.aborted) onAbort();
+    lock.signal.addEventListener("abort", onAbort);
+    try {
+      return await work();
+    } catch (error) {
+      // The lock is released next.
+      await this.#stopRecord;
+      throw error;
+    } finally {
+      lock.signal.removeEventListener("abort", onAbort);
+    }
+  }
+
+  /**
+   * Never rejects. A run that has lost its lock records nothing, and is reported as interrupted.
+   * @param isSettled Whether the call returns the callback's result even if the lock is lost from now on.
+   */
+  async recordEnd(end: RunEnd, isSettled: boolean): Promise<void> {
+    const { requests, records, name, lock, hold, policy, warn } = this.#run;
+    const how = { wasStopped: this.#stopRecord !== undefined, startedBy: this.#startedBy };
+    const history = afterEnd(this.#history, end, requests.clock.wallMs(), how);
+    await this.#stopRecord;
+    try {
+      if (lock.isHeld()) {
+        await this.#confirmLock();
+        // A shutdown that began after the callback had ended does not change its outcome.
+        const isUninterrupted = isSettled || !lock.signal.aborted;
+        if (end.outcome !== "unknown" && isUninterrupted) await this.#recordOutcome(end.outcome);
+      } else if (hold.loss === undefined || hold.loss.reason === "handed-over") {
+        // The callback gave up the lock, so another run may have started.
+        if ((await records.history.read())?.version !== this.#version) return;
+      } else if (isSettled) throw hold.loss;
+      // Otherwise the call rejects with the loss.
+      else return;
+      await this.#writeHistory(policy, history);
+    } catch (error) {
+      const hasVanished = error instanceof LockLostError && error.cause === undefined && !OWN_ENDINGS.has(error.reason);
+      warn(hasVanished ? warnings.lockVanished(name) : warnings.notRecorded(name, "the end of the run", error));
+    }
+  }
+
+  /** A release does not report a missing lock, and a short run ends before its first renewal. */
+  async #confirmLock(): Promise<void> {
+    const { lock, policy } = this.#run;
+    try {
+      await retry(policy, () => lock.renew());
+    } catch (error) {
+      // A manager that closes refuses to renew, but keeps the lock until the end is recorded.
+      if (!isShutdown(error) || !lock.isHeld()) throw error;
+    }
+  }
+
+  async #recordStop(): Promise<void> {
+    const { requests, name, lock, policy, warn } = this.#run;
+    const nowMs = requests.clock.wallMs();
+    const durationMs = Math.max(0, Math.round(nowMs - this.#history.run.startMs));
+    const end = { outcome: "unknown", durationMs, exitCode: null, error: errorOf(lock.signal.reason) } as const;
+    const history = afterEnd(this.#history, end, nowMs, { wasStopped: true });
+    try {
+      await this.#writeHistory(policy, history);
+    } catch (error) {
+      warn(warnings.notRecorded(name, "the shutdown during the run", error));
+    }
+  }
+
+  /** Never rejects. If the token does not show the store's time, the history that this run has just written does. */
+  async #checkClock(): Promise<void> {
+    const { requests, records, name, lock, requestedAtMs, warn } = this.#run;
+    const { engine, clock } = requests;
+    let storeMs = tokenTimeMs(engine.traits, lock.token);
+    if (storeMs === undefined && engine.markers !== undefined) {
+      storeMs = (await records.history.read().catch(() => null))?.marker.sinceMs;
+    }
+    if (storeMs !== undefined) warn(wrongClock(name, storeMs, requestedAtMs, clock.wallMs()));
+  }
+
+  /** A write that fails is repeated with the same version, so that the other marker keeps the previous history. */
+  async #writeHistory(policy: RetryPolicy, history: JobHistory): Promise<void> {
+    const { records, occurrence, client } = this.#run;
+    const version = this.#version + 1;
+    await retry(policy, () => records.writeHistory(version, history, occurrence.lengthMs, client));
+    this.#version = version;
+  }
+
+  /** Makes one attempt, because only status reports depend on it. The outcome expires with the claim. */
+  async #recordOutcome(outcome: RunOutcome): Promise<void> {
+    const { requests, records, occurrence, lock, client } = this.#run;
+    if (!lock.isHeld()) return;
+    const ttlMs = this.#claimExpiresAtMs - requests.clock.monotonicMs();
+    if (ttlMs > 0) await records.writeOutcome(occurrence.id, outcome, ttlMs, client).catch(() => {});
+  }
+}
+
+/** Renews the history of a paused job once a day, which would otherwise expire without runs. */
+export async function keepHistory(run: LockedRun, { history }: JobState, policy: RetryPolicy): Promise<void> {
+  const { requests, records, occurrence, client } = run;
+  if (history === null || requests.clock.wallMs() - history.marker.sinceMs < DAY_MS) return;
+  await retry(policy, () => records.writeHistory(history.version + 1, history.value, occurrence.lengthMs, client));
+}
+
+function isShutdown(error: unknown): boolean {
+  return closedInstead(error) instanceof ClosedError;
+}

@@ -1,0 +1,186 @@
+/** `scheduleJob`: checks its arguments, and starts a `TickRun` at each tick. */
+import { nextTick } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { noJobsError } from "../../core/locks/manager/lock-manager.ts";
+import type { Requests } from "../../core/locks/manager/requests.ts";
+import { checkName, checkObject, describe } from "../../core/locks/options.ts";
+import { checkExpression, type Tick } from "../calendar/cron.ts";
+import { markersOf } from "../records/hold-markers.ts";
+import type { CronJobOptions, JobCallback, JobOptions, JobWarning, ScheduledJobs, ScheduleJobOptions } from "../job.ts";
+import { findJob } from "../records/job-directory.ts";
+import { JobRecords } from "../records/job-records.ts";
+import { describePeriod, failed } from "../checks/job-warnings.ts";
+import { EXACT } from "../checks/lost-work.ts";
+import { type JobPeriod, readLength } from "../calendar/period.ts";
+import { usesHostZone } from "../checks/recorded-zone.ts";
+import { checkSchedule, checkUnambiguous, IS_INTERVAL, ticksOf } from "../calendar/schedule.ts";
+import { checkJobRequest, processWarnings, RUN_OPTIONS } from "../run/scheduled-jobs.ts";
+import { JobStart } from "./job-start.ts";
+import type { ScheduledJob } from "./scheduled-job.ts";
+import { TickRun } from "./tick-run.ts";
+import { ticksAfter } from "./tick-timer.ts";
+import { watchTriggers } from "./trigger-watch.ts";
+import { runTrigger } from "./triggered-run.ts";
+
+/**
+ * Runs `callback` at each tick of `cron` or `every`, on one of the replicas that make this call. It first catches up the
+ * latest tick if that was missed. An unavailable store is retried until the next tick. A failed or skipped run is reported to `onError` or as a warning, and the schedule
+ * continues. It keeps the process alive.
+ * @param locks A lock manager, or a wrapper that forwards `oncePer` and `jobStatus`.
+ * @returns Resolves when `signal` aborts or the manager begins to shut down, after a run in progress has ended.
+ * @throws `ConfigError` or `TypeError` for an invalid argument; `NotSupportedError` without scheduled jobs;
+ * `ClosedError` if the manager is already closed. It rejects only at the start, which includes the first response of the
+ * store: without `timeZone`, the host's zone must give the ticks of the job's recorded one.
+ * @example
+ * import { connect, scheduleJob } from "holdfast";
+ *
+ * const locks = await connect("sqlite:./locks.db");
+ * const nightly = { cron: "0 3 * * *", timeZone: "Europe/Berlin" };
+ * const schedule = scheduleJob(locks, "report", nightly, async (lock, period) => console.log(period.key));
+ * // … at shutdown:
+ * await locks.close();
+ * await schedule;
+ */
+export async function scheduleJob(
+  locks: ScheduledJobs,
+  name: string,
+  options: ScheduleJobOptions,
+  callback: JobCallback<unknown>,
+): Promise<void> {
+  checkArguments(name, options, callback);
+  const { catchUpMs = Infinity, retryDelayMs, onError: _, every, ...others } = options;
+  const interval = every === undefined ? {} : { period: every, [IS_INTERVAL]: true };
+  const jobOptions = { ...others, ...interval } as JobOptions | CronJobOptions;
+  const { requests, storedName } = await findJob(locks, name);
+  const { clock, engine, keeper, lifecycle, nesting } = requests;
+  if (lifecycle.stopping.aborted) return;
+  const startMs = clock.wallMs();
+  checkJobRequest(requests, name, jobOptions);
+  const schedule = checkSchedule(jobOptions, startMs);
+  checkUnambiguous(schedule);
+  const records = new JobRecords(markersOf(engine), storedName);
+  if (!requests.hasJobs) throw noJobsError();
+  const loading = ticksOf(schedule);
+  clock.pauseDuring?.(loading);
+  const ticks = await loading;
+
+  // A signal per job, because Node warns of more than ten listeners on one.
+  const shutdown = AbortSignal.any([lifecycle.stopping]);
+  const refusal = new AbortController();
+  const stop = AbortSignal.any([refusal.signal, lifecycle.stopping, ...(options.signal ? [options.signal] : [])]);
+  const job: ScheduledJob = {
+    locks,
+    requests,
+    name,
+    storedName,
+    records,
+    schedule,
+    usesHostZone: usesHostZone(jobOptions),
+    ticks,
+    options: jobOptions,
+    catchUpMs,
+    retryDelayMs,
+    callback,
+    shutdown,
+    stop,
+    watchedFromMs: Math.floor(startMs) + 1,
+    ...reporters(name, options, requests),
+  };
+  // The runs outlive any lock under which the schedule was started.
+  await keeper.during(nesting.outside(() => runSchedule(job, ticks(startMs, EXACT), refusal)));
+  refusal.signal.throwIfAborted();
+}
+
+/** A tick does not wait for the previous run, so that the ticks behind a hung run are reported as skipped. */
+async function runSchedule(job: ScheduledJob, latest: Tick, refusal: AbortController): Promise<void> {
+  const running = new Set<Promise<void>>();
+  const track = (run: Promise<void>): void => {
+    running.add(run);
+    void run.then(() => running.delete(run));
+  };
+  let runKey: string | undefined;
+  const unwatch = watchTriggers(job, (trigger) => {
+    if (trigger.runKey !== runKey) track(runTrigger(job, trigger));
+    runKey = trigger.runKey;
+  });
+  track(start(job, latest).catch((error: unknown) => refusal.abort(error)));
+  for await (const tick of ticksAfter(job, latest)) track(new TickRun(job, tick).run());
+  unwatch();
+  await Promise.all(running);
+  // The caller may exit as soon as the schedule resolves.
+  await warningsEmitted();
+}
+
+async function start(job: ScheduledJob, latest: Tick): Promise<void> {
+  if (!(await new JobStart(job, latest).run())) return;
+  job.watchedFromMs = latest.startMs;
+  await new TickRun(job, latest, true).run();
+}
+
+/** Node emits a process warning in the next tick. */
+function warningsEmitted(): Promise<void> {
+  return new Promise((resolve) => nextTick(resolve));
+}
+
+function checkArguments(name: string, options: ScheduleJobOptions, callback: unknown): void {
+  if (typeof options !== "object" || options === null || typeof callback !== "function") {
+    throw new TypeError(
+      'scheduleJob takes a lock manager, a name, options such as { cron: "0 3 * * *" }, and a callback',
+    );
+  }
+  checkName(name);
+  checkObject(options, [
+    "cron",
+    "every",
+    "timeZone",
+    "catchUpMs",
+    "retryDelayMs",
+    "onError",
+    "maxDelayMs",
+    ...RUN_OPTIONS,
+  ]);
+  const { cron, every, catchUpMs = 0, retryDelayMs, retryFailed, onError } = options;
+  if ((cron === undefined) === (every === undefined)) {
+    throw new ConfigError('scheduleJob requires either cron, such as "0 3 * * *", or every, such as "90m"');
+  }
+  if (every === undefined) checkExpression(cron);
+  else readLength(every, "every");
+  if (onError !== undefined && typeof onError !== "function") throw new TypeError("onError must be a function");
+  if (typeof catchUpMs !== "number" || !(catchUpMs >= 0)) {
+    throw new ConfigError(`catchUpMs must be 0 or more milliseconds; received ${describe(catchUpMs)}`);
+  }
+  if (retryDelayMs === undefined) return;
+  if (!Number.isFinite(retryDelayMs) || retryDelayMs < 1) {
+    throw new ConfigError(`retryDelayMs must be 1 or more milliseconds; received ${describe(retryDelayMs)}`);
+  }
+  if (!retryFailed) throw new ConfigError("retryDelayMs requires retryFailed: true. Set that, or remove retryDelayMs.");
+}
+
+/** A listener that throws or rejects must not end the schedule or the process. */
+function reporters(
+  name: string,
+  { onError, onWarning, signal }: ScheduleJobOptions,
+  { lifecycle, nesting }: Requests,
+): Pick<ScheduledJob, "warn" | "fail"> {
+  const warnProcess = processWarnings(name);
+  const deliver = async (listener: string, call: () => unknown): Promise<void> => {
+    try {
+      await call();
+    } catch (error) {
+      warnProcess(failed(name, listener, error));
+    }
+    await warningsEmitted();
+  };
+  const notify = (listener: string, call: () => unknown): void => {
+    // Read first, so that a listener that closes the manager is not waited for.
+    const isStopping = lifecycle.stopping.aborted || signal?.aborted;
+    const delivered = nesting.outside(() => deliver(listener, call));
+    if (isStopping) lifecycle.finishBeforeClose(delivered);
+  };
+  const warn = (warning: JobWarning): void => notify("onWarning", () => (onWarning ?? warnProcess)(warning));
+  const fail = (error: unknown, period: JobPeriod): void => {
+    if (onError === undefined) warn(failed(name, describePeriod(period), error));
+    else notify("onError", () => onError(error, period));
+  };
+  return { warn, fail };
+}

@@ -1,0 +1,203 @@
+/**
+ * One replica's part in one tick. It polls the job until the period is claimed or has ended, because the replica that
+ * holds the lock may stop before it has run the job. Only `oncePer` decides whether the callback runs.
+ */
+import { unlessAborted } from "../../runtime/abort.ts";
+import type { Tick } from "../calendar/cron.ts";
+import type { CronJobOptions, JobOptions, JobRunning, JobStatus } from "../job.ts";
+import type { SchedulerRules } from "../run/job-attempt.ts";
+import { publishAttempt } from "../run/job-events.ts";
+import { type JobHistory, lastRunOf, retryDueMs } from "../records/job-history.ts";
+import { skipped, warning } from "../checks/job-warnings.ts";
+import { missedWarning } from "../checks/lost-work.ts";
+import { type Occurrence, occurrenceAt } from "../calendar/schedule.ts";
+import { SCHEDULER } from "../run/scheduled-jobs.ts";
+import { MAY_HAVE_RUN, mayHaveLostClaim } from "./job-start.ts";
+import { maxPollMsOf, type Next, poll } from "./polling.ts";
+import { reportDeadRun, type ScheduledJob } from "./scheduled-job.ts";
+import { decide, stateOf, type TickFacts } from "./tick-decision.ts";
+import { WatchedCallback } from "./watched-callback.ts";
+
+/** Timers follow the monotonic clock, so a clock step or a suspend is noticed only when one fires. */
+export const CLOCK_CHECK_MS = 30_000;
+
+export class TickRun {
+  readonly #job: ScheduledJob;
+  readonly #tick: Tick;
+  /** The tick precedes the start of the schedule. */
+  readonly #isCatchUp: boolean;
+  readonly #options: JobOptions | CronJobOptions;
+  readonly #maxPollMs: number;
+  /** Undefined without `retryFailed`. */
+  readonly #retryDelayMs: number | undefined;
+  /** Resolves when a shutdown has nothing left to report about this tick. Its callback may still be running. */
+  readonly #reported = Promise.withResolvers<void>();
+  #hasRunHere = false;
+  /** See `TickFacts` for these three. The history shows a run only until the next tick starts. */
+  #hasRun = false;
+  #isRetry = false;
+  #wasTaken = false;
+  /** Whether another replica or a pause answered for the tick at the last poll, so that this one can stop silently. */
+  #isCovered = false;
+  /** Catching up has turned out to be unsafe. */
+  #isAbandoned = false;
+  /** When the run of another period was first seen to hold the lock. Monotonic. */
+  #blockedAtMs: number | undefined;
+  /** The error of an attempt that may have claimed the period without starting the callback. */
+  #startError: unknown;
+
+  constructor(job: ScheduledJob, tick: Tick, isCatchUp: boolean = false) {
+    this.#job = job;
+    this.#tick = tick;
+    this.#isCatchUp = isCatchUp;
+    const { options, schedule, stop, warn } = job;
+    this.#options = { ...options, timeZone: schedule.timeZone, at: tick.startMs, signal: stop, onWarning: warn };
+    this.#maxPollMs = maxPollMsOf(tick);
+    this.#retryDelayMs = options.retryFailed ? (job.retryDelayMs ?? this.#maxPollMs) : undefined;
+  }
+
+  /** Reports every error, and never rejects. The last poll comes when the period ends. */
+  async run(): Promise<void> {
+    const { requests, name, warn, fail } = this.#job;
+    requests.lifecycle.finishBeforeClose(this.#reported.promise);
+    const ending = await poll(this.#job, {
+      step: () => this.#step(),
+      fail: (error) => fail(error, this.#tick),
+      maxPollMs: this.#maxPollMs,
+      untilMs: this.#tick.endMs,
+    });
+    if (ending === "stopped" && !this.#hasRunHere && !this.#isCovered) {
+      warn(warning("skipped", name, `this replica stopped while period ${this.#tick.key} was waiting to run`));
+    }
+    this.#reported.resolve();
+  }
+
+  async #step(): Promise<Next> {
+    const { locks, requests, name, storedName, schedule, stop, fail } = this.#job;
+    const occurrence = await occurrenceAt(schedule, this.#tick.startMs);
+    const status = await unlessAborted(locks.jobStatus(name, this.#options), stop);
+    const facts = await unlessAborted(this.#facts(status, occurrence), stop);
+    this.#isCovered =
+      facts.hasRun || facts.isPaused || (!facts.hasFailedStart && ["running", "done"].includes(facts.state));
+    // The holder may have died before it recorded the start of the tick.
+    if (facts.hasEnded && facts.state === "running") this.#job.watchedFromMs = this.#tick.endMs;
+    const decision = decide(facts);
+    if (decision === "attempt") return await this.#attempt(facts.mayWait, occurrence);
+    if (decision === "poll") return "poll";
+    if (decision === "await-retry") return { pauseMs: Math.min(facts.retryInMs, CLOCK_CHECK_MS) };
+    if (decision === "report-failed-start") fail(this.#startError, this.#tick);
+    if (decision === "report-skipped") {
+      publishAttempt(requests, storedName, occurrence, "skipped");
+      this.#reportSkipped(status?.status === "running" ? status : undefined);
+    }
+    return "end";
+  }
+
+  async #facts(status: JobStatus | null, { id }: Occurrence): Promise<TickFacts> {
+    const { requests, options, records } = this.#job;
+    const { clock } = requests;
+    const state = stateOf(status);
+    const needsClaim = state === "running" && this.#wasTaken && !options.retryFailed;
+    const claim = needsClaim ? await records.readRun(id) : null;
+    const needsHistory = (state === "due" || state === "blocked") && options.retryFailed;
+    const history = needsHistory ? (await records.history.read())?.value : undefined;
+    const lastRun = lastRunOf(history, id);
+    this.#hasRun ||= this.#hasRunHere || typeof lastRun?.durationMs === "number";
+    this.#isRetry ||= this.#hasRunHere || lastRun !== undefined;
+    // Otherwise the attempt finds a pause.
+    const needsPause = state === "blocked" || (state === "due" && (this.#isRetry || this.#hasEnded()));
+    const isPaused = needsPause && (await records.readPause()) !== null;
+    const nowMs = clock.monotonicMs();
+    if (state === "blocked") this.#blockedAtMs ??= nowMs;
+    return {
+      state,
+      isOutcomeUnknown: status?.status === "done" && status.outcome === "unknown",
+      hasEnded: this.#hasEnded(),
+      hasRun: this.#hasRun,
+      isRetry: this.#isRetry,
+      isPaused,
+      hasFailedStart: this.#startError !== undefined,
+      wasTaken: this.#wasTaken,
+      mayWait: this.#isRetry || nowMs - (this.#blockedAtMs ?? nowMs) < (options.waitMs ?? Infinity),
+      isClaimed: claim !== null,
+      retryInMs: retryDueMs(history, id, this.#retryDelayMs) - clock.wallMs(),
+    };
+  }
+
+  /** Rejects only if the callback has not started. */
+  async #attempt(mayWait: boolean, { id }: Occurrence): Promise<Next> {
+    const job = this.#job;
+    const rules: SchedulerRules = {
+      startedBy: "tick",
+      mayWait,
+      usesHostZone: job.usesHostZone,
+      retryDelayMs: this.#retryDelayMs,
+      watchedFromMs: job.watchedFromMs,
+      mayRun: (history) => this.#mayRun(history, id),
+      onDeadRun: (deadRun) => reportDeadRun(job, deadRun),
+    };
+    // The manager's default suits its HTTP handlers rather than a job.
+    const storeWaitMs = job.options.storeWaitMs ?? Math.max(this.#tick.endMs - job.requests.clock.wallMs(), 1);
+    const options = { ...this.#options, waitMs: 0, storeWaitMs, [SCHEDULER]: rules };
+    const run = new WatchedCallback(job, this.#tick, (error) => this.#reportRun(error));
+    const result = await run.during(job.locks.oncePer(job.name, options, run.call)).catch((error: unknown) => {
+      this.#startError = error;
+      this.#isCovered = false;
+      throw error;
+    });
+    if (result === undefined) return this.#afterFailure(run);
+    if (result.status === "paused") return this.#isRetry ? "poll" : "end";
+    if (result.status !== "running" || this.#isAbandoned) return "end";
+    this.#isCovered = !result.skipped;
+    this.#wasTaken ||= !result.skipped;
+    if (!result.skipped || mayWait) return "poll";
+    this.#reportSkipped(result);
+    return "end";
+  }
+
+  /** Called under the job's lock, with the period unclaimed. */
+  async #mayRun(history: JobHistory | undefined, id: string): Promise<boolean> {
+    const { requests, name, options, ticks, warn } = this.#job;
+    const tick = this.#tick;
+    // A run can have failed since the last poll.
+    if (options.retryFailed) return retryDueMs(history, id, this.#retryDelayMs) <= requests.clock.wallMs();
+    if (!this.#isCatchUp) return true;
+    // After a failed start, the start in the history can be this replica's own.
+    const hasStarted = Number(history?.latest?.startMs) >= tick.startMs && this.#startError === undefined;
+    this.#isAbandoned = history === undefined || hasStarted || (await mayHaveLostClaim(this.#job, tick, history));
+    if (this.#isAbandoned) warn(missedWarning(name, { ticks, first: tick, last: tick }, MAY_HAVE_RUN));
+    return !this.#isAbandoned;
+  }
+
+  #afterFailure({ state }: WatchedCallback): Next {
+    this.#hasRunHere = true;
+    // Completed work is not repeated because its claim could not be written.
+    if (this.#retryDelayMs === undefined || state === "succeeded") return "end";
+    // The history extends this pause, unless the failure could not be recorded. The default is doubled here, so that
+    // another replica makes the first retry.
+    return { pauseMs: this.#job.retryDelayMs ?? 2 * this.#retryDelayMs };
+  }
+
+  #reportRun(error: unknown): void {
+    const { shutdown, fail } = this.#job;
+    fail(error, this.#tick);
+    if (shutdown.aborted) this.#reported.resolve();
+  }
+
+  /** Warns only of the first tick of a series. A new blocker ends it, because a slower clock may have run the last tick. */
+  #reportSkipped(blocker: JobRunning | undefined): void {
+    const { name, warn, lastSkipped } = this.#job;
+    const { key, startMs, endMs } = this.#tick;
+    const blockedSinceMs = blocker?.sinceMs;
+    this.#job.lastSkipped = { endMs, blockedSinceMs };
+    if (startMs === lastSkipped?.endMs && blockedSinceMs === lastSkipped.blockedSinceMs) return;
+    const { code, message } = blocker
+      ? skipped(name, blocker)
+      : warning("skipped", name, `period ${key} ended before it could run`);
+    warn({ code, message: `${message}. If further ticks are skipped in a row, they cause no warning.` });
+  }
+
+  #hasEnded(): boolean {
+    return this.#job.requests.clock.wallMs() >= this.#tick.endMs;
+  }
+}

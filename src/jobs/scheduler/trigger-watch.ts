@@ -1,0 +1,86 @@
+/** Tells the schedules of one manager about their triggers. While there are none, that costs one read per poll. */
+import type { Requests } from "../../core/locks/manager/requests.ts";
+import { pause } from "../../core/locks/recipes/leader.ts";
+import { markersOf } from "../records/hold-markers.ts";
+import type { Trigger } from "../records/job-records.ts";
+import { readTriggerLog, TRIGGER_LOG, triggeredSince } from "../records/trigger-log.ts";
+import { inTurn } from "./lanes.ts";
+import type { ScheduledJob } from "./scheduled-job.ts";
+
+const POLL_MS = 5_000;
+
+const watches = new WeakMap<Requests, TriggerWatch>();
+
+/** Calls `onTrigger` at least once for each pending trigger, until the returned function is called. */
+export function watchTriggers(job: ScheduledJob, onTrigger: (trigger: Trigger) => void): () => void {
+  const watch = watches.get(job.requests) ?? new TriggerWatch(job.requests);
+  watches.set(job.requests, watch);
+  return watch.add(job, onTrigger);
+}
+
+class TriggerWatch {
+  readonly #requests: Requests;
+  readonly #listeners = new Map<ScheduledJob, (trigger: Trigger) => void>();
+  /** The jobs whose trigger has yet to be read. */
+  readonly #unread = new Set<ScheduledJob>();
+  /** The last entry of the log at the last poll. */
+  #seen: string | undefined;
+  #isPolling = false;
+  /** Ends the pause after the current poll. */
+  #wakeUp = new AbortController();
+
+  constructor(requests: Requests) {
+    this.#requests = requests;
+  }
+
+  add(job: ScheduledJob, onTrigger: (trigger: Trigger) => void): () => void {
+    this.#listeners.set(job, onTrigger);
+    this.#unread.add(job);
+    if (this.#isPolling) this.#wakeUp.abort();
+    else void this.#pollWhileWatched();
+    return () => {
+      this.#listeners.delete(job);
+      this.#unread.delete(job);
+      if (this.#listeners.size === 0) this.#wakeUp.abort();
+    };
+  }
+
+  async #pollWhileWatched(): Promise<void> {
+    const { clock, engine } = this.#requests;
+    let unwatch: (() => void) | undefined;
+    this.#isPolling = true;
+    while (this.#listeners.size > 0) {
+      this.#wakeUp = new AbortController();
+      const { signal } = this.#wakeUp;
+      // The next poll makes up for a failure, and the ticks report an unusable store.
+      const hasRead = await this.#poll().catch(() => false);
+      // A store within the process loses no notification. Polls would slow down a test that advances its clock by months.
+      if (hasRead && engine.traits.scope === "process")
+        unwatch ??= engine.watch?.(TRIGGER_LOG, () => this.#wakeUp.abort());
+      if (!hasRead || unwatch === undefined) await pause(clock, POLL_MS, signal);
+      else if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
+    }
+    unwatch?.();
+    this.#isPolling = false;
+  }
+
+  /** Resolves to whether every read has succeeded. */
+  async #poll(): Promise<boolean> {
+    const entries = await readTriggerLog(markersOf(this.#requests.engine));
+    // The log is also missing while it is replaced.
+    if (entries.length > 0 && entries.at(-1) !== this.#seen) {
+      const mayBeTriggered = triggeredSince(entries, this.#seen);
+      for (const job of this.#listeners.keys()) if (mayBeTriggered(job.storedName)) this.#unread.add(job);
+      this.#seen = entries.at(-1);
+    }
+    const reads = [...this.#unread].map((job) => inTurn(this.#requests, () => this.#read(job)));
+    return (await Promise.allSettled(reads)).every(({ status }) => status === "fulfilled");
+  }
+
+  async #read(job: ScheduledJob): Promise<void> {
+    if (job.stop.aborted) return;
+    const trigger = await job.records.readTrigger(this.#requests.clock.wallMs());
+    this.#unread.delete(job);
+    if (trigger !== null) this.#listeners.get(job)?.(trigger);
+  }
+}
