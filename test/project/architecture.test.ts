@@ -65,10 +65,11 @@ const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   platform: ["runtime"],
   "core/diagnostics": BASE,
   "core/contract": CONTRACT,
+  "core/outage": ["runtime", "core/contract"],
   "core/lease": CONTRACT,
   "core/record": [...CONTRACT, "core/lease"],
-  "core/locks": [...CONTRACT, "jobs"],
-  jobs: [...CONTRACT, "core/locks"],
+  "core/locks": [...CONTRACT, "core/outage", "jobs"],
+  jobs: [...CONTRACT, "core/outage", "core/locks"],
   core: [...CONTRACT, "core/lease", "core/record"],
   "clients/redis": BASE,
   "clients/sql": BASE,
@@ -83,7 +84,7 @@ const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   "integrations/nest": [...BASE, "index", "core/locks", "jobs"],
   thread: [...CONTRACT, "core/lease", "engines"],
   testing: [...CONTRACT, "core/lease"],
-  cli: [...CONTRACT, "index", "jobs", "engines", "engines/", "fence", "clients/zookeeper"],
+  cli: [...CONTRACT, "core/outage", "index", "jobs", "engines", "engines/", "fence", "clients/zookeeper"],
 };
 
 function mayImport(from: string, target: string): boolean {

@@ -1,14 +1,17 @@
 /** How a request becomes a held lock: validation, waiting and delivery. The manager and every recipe use it. */
 import { hostname } from "node:os";
 import { isCausedBy, SharedSignals, unlessAborted } from "../../../runtime/abort.ts";
-import type { Clock } from "../../../runtime/clock.ts";
+import { Backoff } from "../../../runtime/backoff.ts";
+import { type Clock, sleep } from "../../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../../contract/engine.ts";
 import { LockLostError, LockTimeoutError } from "../../../runtime/errors.ts";
-import { isRetryable } from "../../../runtime/temporary-condition.ts";
+import { isRetryable, temporaryConditionOf } from "../../../runtime/temporary-condition.ts";
 import { VERSION } from "../../../runtime/version.ts";
 import { slowStoreError } from "../../contract/lease.ts";
 import { newRequestId } from "../../contract/name.ts";
 import { noteResponse, noteUnanswered } from "../../contract/obstacle.ts";
+import { isStoreFailure, maxPauseMs } from "../../contract/wait-policy.ts";
+import { retryAfter, type RetryPolicy } from "../../outage/retry.ts";
 import { Backlog, requestBytes } from "./backlog.ts";
 import { type AcquireEvent, acquiring, running, traced } from "../channels.ts";
 import { canDeadlock, DeadlockDetector } from "../deadlocks/deadlocks.ts";
@@ -31,10 +34,9 @@ import {
 } from "../options.ts";
 import { type WaitLimits, withLimits } from "../wait-limits.ts";
 import { Reads } from "./reads.ts";
-import { Restarts } from "./restarts.ts";
 import { Stopwatch } from "./stopwatch.ts";
 import { StoreContacts } from "./store-contact.ts";
-import { MIN_STORE_WAIT_MS, type Timing, WaitWatch } from "./store-wait.ts";
+import { expiredStoreWaitMs, MIN_STORE_WAIT_MS, type Timing, WaitWatch } from "./store-wait.ts";
 import { timeoutError } from "./timeout-error.ts";
 import { WatchedObstacle } from "./watched-obstacle.ts";
 
@@ -62,6 +64,9 @@ export interface ObservedRequest {
   /** See `WatchedObstacle.isUndecided`. */
   isUndecided(): boolean;
 }
+
+/** Ends a call that can never complete, for example because `ttlMs` is too short for its steps. */
+const MAX_RESTARTS = 10;
 
 type Receiver<T> = (lock: HeldLock, hold: Hold) => T | Promise<T>;
 
@@ -383,20 +388,43 @@ export class Requests {
   }
 
   /** Repeats an attempt that failed with `error`, until it succeeds or `signal` aborts. */
-  #retry<T>(
-    resolved: ResolvedRequest,
+  async #retry<T>(
+    { limits, obstacle }: ResolvedRequest,
     signal: AbortSignal | undefined,
     error: unknown,
     attempt: () => Promise<T>,
   ): Promise<T> {
-    const { obstacle } = resolved;
-    const again = (): Promise<T> => {
+    const policy = this.restartPolicy(limits, signal);
+    const allows: RetryPolicy["allows"] = (refusal, failures) => {
+      if (!policy.allows(refusal, failures)) return false;
+      obstacle.beginRetry(refusal as Error);
+      return true;
+    };
+    const result = await retryAfter(error, { ...policy, allows }, () => {
       this.lifecycle.checkOpen();
       return attempt();
+    }).finally(() => obstacle.endRetries());
+    this.engine.endEpisode();
+    return result;
+  }
+
+  /**
+   * Starts a call again after the store has failed, until `signal` aborts or the manager begins to close. The caller
+   * enforces `limits`. `heldLocks` tells whether the attempt that has just failed had acquired a lock.
+   */
+  restartPolicy(limits: WaitLimits, signal: AbortSignal | undefined, heldLocks?: () => boolean): RetryPolicy {
+    const { clock, engine, keeper, lifecycle } = this;
+    let restarts = 0;
+    return {
+      backoff: new Backoff(clock, 20, maxPauseMs(1_000, limits.storeWaitMs)),
+      allows: (error) => {
+        if (signal?.aborted || !isStoreFailure(error) || expiredStoreWaitMs(error) !== undefined) return false;
+        if (heldLocks?.() && temporaryConditionOf(error) === undefined && ++restarts > MAX_RESTARTS) return false;
+        engine.warnOfRetry(error);
+        return true;
+      },
+      pause: (ms) => keeper.during(lifecycle.interruptible(sleep(clock, ms), signal)),
     };
-    return new Restarts(this, resolved.limits)
-      .retry(error, again, signal, (refusal) => obstacle.beginRetry(refusal as Error))
-      .finally(() => obstacle.endRetries());
   }
 
   /** Creates the error for a timeout at this moment. */

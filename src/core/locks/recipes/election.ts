@@ -8,6 +8,7 @@ import { ConfigError, LockLostError, printable, StaleTokenError } from "../../..
 import { isRetryable } from "../../../runtime/temporary-condition.ts";
 import { warn } from "../../../runtime/warning.ts";
 import { valueProblem } from "../../contract/name.ts";
+import { retry, type RetryPolicy } from "../../outage/retry.ts";
 import { backingOff } from "../channels.ts";
 import type { HeldLock } from "../holds/held-lock.ts";
 import { closedInstead, type Hold } from "../holds/hold.ts";
@@ -140,19 +141,23 @@ export class QueueElection implements Election {
   /** Campaigns, also through an outage, and serves one term. */
   async #leadOnce(resolved: ResolvedRequest, callback: TermCallback, signal: AbortSignal): Promise<TermEnd> {
     const { clock, keeper, lifecycle } = this.#requests;
-    const retry = new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS);
-    for (;;) {
-      try {
-        const serve = (lock: HeldLock, hold: Hold): Promise<TermEnd> => this.#serve(hold, lock, callback, signal);
-        return (await this.#requests.acquire(resolved, serve)) ?? LOST;
-      } catch (error) {
-        if (signal.aborted || lifecycle.isShutdown(error)) return DONE;
-        // A loss means that the term ended before it was delivered.
-        if (!(isRetryable(error) || error instanceof LockLostError)) throw error;
-      }
-      const backOff = (): Promise<void> => keeper.during(pause(clock, retry.next(), signal, lifecycle.closing));
-      const event = { name: this.#name, engine: keeper.engine.traits.engine };
-      await (backingOff.hasSubscribers ? backingOff.tracePromise(backOff, event) : backOff());
+    const isEnd = (error: unknown): boolean => signal.aborted || lifecycle.isShutdown(error);
+    const policy: RetryPolicy = {
+      backoff: new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS),
+      // A loss means that the term ended before it was delivered.
+      allows: (error) => !isEnd(error) && (isRetryable(error) || error instanceof LockLostError),
+      pause: (ms) => {
+        const backOff = (): Promise<void> => keeper.during(pause(clock, ms, signal, lifecycle.closing));
+        const event = { name: this.#name, engine: keeper.engine.traits.engine };
+        return backingOff.hasSubscribers ? backingOff.tracePromise(backOff, event) : backOff();
+      },
+    };
+    const serve = (lock: HeldLock, hold: Hold): Promise<TermEnd> => this.#serve(hold, lock, callback, signal);
+    try {
+      return (await retry(policy, () => this.#requests.acquire(resolved, serve))) ?? LOST;
+    } catch (error) {
+      if (isEnd(error)) return DONE;
+      throw error;
     }
   }
 

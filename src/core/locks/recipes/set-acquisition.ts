@@ -8,11 +8,11 @@ import { sleep } from "../../../runtime/clock.ts";
 import { LockTimeoutError } from "../../../runtime/errors.ts";
 import { newRequestId } from "../../contract/name.ts";
 import { noteHolder, noteResponse, noteUnanswered } from "../../contract/obstacle.ts";
+import { retry } from "../../outage/retry.ts";
 import { refresh } from "../holds/freshness.ts";
 import { closedInstead, type Hold } from "../holds/hold.ts";
 import type { ResolvedRequest } from "../options.ts";
 import type { Requests } from "../manager/requests.ts";
-import { Restarts } from "../manager/restarts.ts";
 import { type BatchMember, describeBatch, isOnlyProvisional, MAX_BATCH_NAMES } from "./set-batches.ts";
 import { withLimits } from "../wait-limits.ts";
 
@@ -29,7 +29,6 @@ export class SetAcquisition {
   readonly #resolved: ResolvedRequest;
   /** The prefix of the names that the latest pass acquired. */
   #holds: Hold[] = [];
-  readonly #restarts: Restarts;
   /** When the set times out. Monotonic. */
   readonly #untilMs: number;
 
@@ -39,7 +38,6 @@ export class SetAcquisition {
     this.#names = names;
     this.#resolved = resolved;
     this.#untilMs = requests.clock.monotonicMs() + resolved.limits.waitMs;
-    this.#restarts = new Restarts(requests, resolved.limits);
   }
 
   /** Resolves to one hold per name. On failure it releases everything, without a minimum hold. */
@@ -55,21 +53,14 @@ export class SetAcquisition {
     }
   }
 
-  async #acquireThroughOutages(signal: AbortSignal): Promise<void> {
-    for (;;) {
-      try {
-        return await this.#pass(signal);
-      } catch (error) {
-        if (signal.aborted || !this.#restarts.allows(error, this.#holds.length > 0)) throw error;
-      }
-      this.#holds = [];
-      await this.#restarts.pause(signal);
-    }
+  #acquireThroughOutages(signal: AbortSignal): Promise<void> {
+    const policy = this.#requests.restartPolicy(this.#resolved.limits, signal, () => this.#holds.length > 0);
+    return retry(policy, () => this.#pass(signal));
   }
 
   async #pass(timeout: AbortSignal): Promise<void> {
     const names = this.#names;
-    const holds = this.#holds;
+    const holds: Hold[] = (this.#holds = []);
     const stop = new AbortController();
     const onAbort = (event: Event): void => stop.abort((event.target as AbortSignal).reason);
     const keep = (hold: Hold): void => {
