@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { eventually, pause, rejection, rejectsWith, timed, within } from "../expect.ts";
+import { assumeTiming } from "../timing.ts";
 import { EngineUnavailableError, LockTimeoutError } from "../../src/index.ts";
 
 /** Long enough for a healthy store to report that the lock is busy. */
@@ -28,6 +29,28 @@ export const SETTLING: readonly CaseDefinition[] = [
       });
       await holder.release();
       await stage.gone(left, stage.lateMs);
+    },
+  },
+  {
+    id: "L3/short-wait",
+    title: "a short wait on a warm connection reports a busy lock, not an outage",
+    timingSensitive: "the store must respond before the wait ends",
+    needs: {},
+    body: async (stage) => {
+      const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      const lock = await left.acquire(stage.name);
+      assert.equal(await right.tryAcquire(stage.name), null);
+      let unanswered: unknown[] = [];
+      for (const waitMs of [50, 250, 800]) {
+        // An engine may queue the second waiter in this process, and must report for it too.
+        const errors = await Promise.all([1, 2].map(() => rejection(right.acquire(stage.name, { waitMs }))));
+        unanswered = errors.filter((error) => !(error instanceof LockTimeoutError));
+        if (unanswered.length === 0) break;
+        // Only a wait that has had no response at all may report an outage.
+        for (const error of unanswered) assert.match(String(error), /ms: the store has not answered$/);
+      }
+      assumeTiming(unanswered.length === 0, "the store responded within 800 ms");
+      await lock.release();
     },
   },
   {

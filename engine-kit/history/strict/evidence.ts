@@ -35,6 +35,7 @@ const STALL_SHARE_OF_LEASE = 1 / 4;
 const OUTAGE_SHARE_OF_LEASE = 1 / 3;
 /** The error codes with which an engine fails a request. */
 const FAILURES = new Set(["ENGINE_UNAVAILABLE", "CONFIG", "NOT_SUPPORTED"]);
+/** After any response to the request, the message says that the store has stopped responding. */
 const UNANSWERED_WAIT = /after waiting [\d.e-]+ ms: the store has not answered$/;
 
 export class Evidence {
@@ -113,7 +114,10 @@ export class Evidence {
     return refused !== undefined && FAILURES.has(refused.why);
   }
 
-  /** Whether its `waitMs` ended before a response was due. The client cannot tell that from an outage, and reports one. */
+  /**
+   * Whether its `waitMs` ended without any response, and before one was due. The client cannot tell that from an outage,
+   * and reports one.
+   */
   gaveUpEarly({ requestedAtMs, refused }: Operation): boolean {
     if (refused === undefined || !UNANSWERED_WAIT.test(refused.message ?? "")) return false;
     return this.runningMs(requestedAtMs, refused.atMs) < this.options.promptMs;

@@ -114,6 +114,7 @@ test("availability: only a wait that is shorter than a prompt response may end w
   };
   assert.deepEqual(verdict(ended(20, "the store has not answered")), {});
   assert.deepEqual(verdict(ended(20, "connection refused")), { availability: 1 });
+  assert.deepEqual(verdict(ended(20, "the store has stopped responding")), { availability: 1 });
   assert.equal(verdict(ended(5_000, "the store has not answered")).availability, 1);
 });
 

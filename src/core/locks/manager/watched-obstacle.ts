@@ -126,7 +126,8 @@ export class WatchedObstacle implements Obstacle {
   /** Called when `waitMs` ends. */
   atTimeout(storeWaitMs: number): TimeoutFacts {
     const isOutage = !this.#isContention(storeWaitMs);
-    const reason = this.explanation ?? (isOutage ? NOT_ANSWERED : undefined);
+    const hasResponded = this.#reason === undefined || (this.#wasBusy && this.explanation === NOT_ANSWERED);
+    const reason = isOutage && hasResponded ? "the store has stopped responding" : this.explanation;
     return { holder: this.#holder, reason, isOutage, cycle: this.cycle };
   }
 
