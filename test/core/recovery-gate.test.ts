@@ -1,35 +1,11 @@
 /** What callers see while a store that may have lost locks grants none. The store reports the loss; the core decides. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DEFAULT_RECOVERY_MS, RecoveryGate } from "../../src/core/contract/recovery-gate.ts";
-import { ConfigError, EngineUnavailableError, scheduleJob, singleFlight } from "../../src/index.ts";
+import { DEFAULT_RECOVERY_MS } from "../../src/core/contract/recovery-gate.ts";
+import { ConfigError, EngineUnavailableError, scheduleJob } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
-import { createWorld, track, watchWarnings } from "./unreliable-store.ts";
-
-/** Clients of one server, whose marker the test controls. */
-function createServer(t, recoveryMs = DEFAULT_RECOVERY_MS) {
-  const { clock, join } = createWorld();
-  const marker = { lossAtMs: undefined, checks: 0, latencyMs: 0, error: undefined };
-  async function check() {
-    marker.checks++;
-    const { lossAtMs, error } = marker;
-    if (marker.latencyMs > 0) await sleep(clock, marker.latencyMs);
-    if (error !== undefined) throw error;
-    return lossAtMs === undefined ? undefined : { cause: "failover", ageMs: clock.monotonicMs() - lossAtMs };
-  }
-  async function client(defaults) {
-    const joined = await join(defaults);
-    const gate = new RecoveryGate(clock, recoveryMs, check);
-    joined.store.gateOf = () => gate;
-    return { ...joined, gate };
-  }
-  /** Clients notice it only through the age of their last check, as behind a pooler. */
-  async function failOver() {
-    await clock.advance(1_000);
-    marker.lossAtMs = clock.monotonicMs();
-  }
-  return { clock, marker, client, failOver, warnings: watchWarnings(t, "HOLDFAST_RETRYING") };
-}
+import { createServer } from "./gated-server.ts";
+import { track } from "./unreliable-store.ts";
 
 const WAITING_CALLS = {
   acquire: (locks) => locks.acquire("a"),
@@ -37,7 +13,6 @@ const WAITING_CALLS = {
   acquireAll: (locks) => locks.acquireAll(["a", "b", "c", "d"]),
   semaphore: (locks) => locks.semaphore("a", { permits: 3 }).acquire({ weight: 2 }),
   campaign: (locks) => locks.election("a").campaign(),
-  singleFlight: (locks) => singleFlight(locks, "a", { read: () => undefined, load: () => 1 }),
   oncePer: async (locks) => assert.equal((await locks.oncePer("a", "1d", () => {})).status, "ran"),
   scheduleJob: (locks) =>
     new Promise((resolve, reject) => {

@@ -92,6 +92,11 @@ export interface RequestSpec {
   readonly client: Client;
   /** Exempts the request from `withdraw`, so that a running callback can finish. Default: false. */
   readonly isInner?: boolean | undefined;
+  /**
+   * The caller tolerates a second holder after a loss of locks, so the pause that follows does not apply.
+   * @internal
+   */
+  readonly skipsPause?: boolean | undefined;
   /** Updated by the engine while the request waits. Absent if no caller waits for the request. */
   readonly obstacle?: Obstacle | undefined;
   /** The caller's `maxHoldMs`, for information. The lock manager enforces it. */

@@ -16,7 +16,7 @@ const MAX_CHECK_AGE_MS = 1_000;
 
 /** The last event in which a server may have lost locks. */
 export interface Loss {
-  readonly cause: "restart" | "failover";
+  readonly cause: "restart" | "failover" | "flush";
   /** How long ago it was, by the server's clock. */
   readonly ageMs: number;
 }
@@ -33,6 +33,8 @@ export class RecoveryGate {
   #cause: Loss["cause"] = "failover";
   /** When the latest completed check was sent. Monotonic. */
   #checkedAtMs = -Infinity;
+  /** See `expectLoss`. Monotonic. */
+  #lossDueAtMs = -Infinity;
   #invalidations = 0;
   #refreshing: Promise<void> | undefined;
 
@@ -62,8 +64,14 @@ export class RecoveryGate {
     this.#checkedAtMs = -Infinity;
   }
 
+  /** The server may record a loss from `atMs` on, so earlier checks do not cover later answers. */
+  expectLoss(atMs: number): void {
+    this.#lossDueAtMs = Math.max(this.#lossDueAtMs, atMs);
+  }
+
   /** Whether a check is recent enough for an answer of the store that arrived at `answeredAtMs`. */
   covers(answeredAtMs: number): boolean {
+    if (this.#checkedAtMs < this.#lossDueAtMs && this.#lossDueAtMs <= answeredAtMs) return false;
     return answeredAtMs - this.#checkedAtMs < MAX_CHECK_AGE_MS;
   }
 
@@ -82,12 +90,17 @@ export class RecoveryGate {
   }
 
   /**
-   * For how long no grant with this lease may be delivered; 0 if the gate is open. The lost leases are unknown, so the
-   * holders of a name are assumed to use the same `ttlMs`.
+   * When the last pause ends or ended for a request with this lease. Monotonic; `-Infinity` without a loss. The lost
+   * leases are unknown, so the holders of a name are assumed to use the same `ttlMs`.
    */
+  opensAtMs(ttlMs: number): number {
+    return this.#lossAtMs + Math.max(this.#recoveryMs, ttlMs);
+  }
+
+  /** For how long no grant with this lease may be delivered; 0 if the gate is open. */
   closedMs(ttlMs: number): number {
     if (this.#lossAtMs === -Infinity) return 0;
-    return Math.max(0, Math.ceil(this.#lossAtMs + Math.max(this.#recoveryMs, ttlMs) - this.#clock.monotonicMs()));
+    return Math.max(0, Math.ceil(this.opensAtMs(ttlMs) - this.#clock.monotonicMs()));
   }
 
   /** The time since the last known loss; `Infinity` without one. */
@@ -100,13 +113,14 @@ export class RecoveryGate {
     const closedMs = this.closedMs(ttlMs);
     return closedMs === 0 ? undefined : recoveryError(this.#cause, closedMs, this.#recoveryMs);
   }
+
+  throwIfClosed(ttlMs: number): void {
+    const refusal = this.refusal(ttlMs);
+    if (refusal !== undefined) throw refusal;
+  }
 }
 
-export function recoveryError(
-  cause: Loss["cause"] | "flush",
-  leftMs: number,
-  recoveryMs: number,
-): EngineUnavailableError {
+export function recoveryError(cause: Loss["cause"], leftMs: number, recoveryMs: number): EngineUnavailableError {
   const message =
     `the store may have lost locks in a ${cause}, and grants none for another ${leftMs} ms, until their leases have ` +
     `expired. The pause lasts for recoveryMs (${recoveryMs}) or ttlMs, whichever is longer.`;

@@ -24,6 +24,9 @@ export interface LeaseConnection {
  * The gate that a grant for `spec` must pass. A steal overrides every holder anyway, and no application code runs under
  * the record of a job.
  */
-export function gateFor({ store }: LeaseConnection, { name, steal }: RequestSpec): RecoveryGate | undefined {
-  return steal || name.startsWith(JOB_RECORD_PREFIX) ? undefined : store.gateOf?.(name);
+export function gateFor(
+  { store }: LeaseConnection,
+  { name, steal, skipsPause }: RequestSpec,
+): RecoveryGate | undefined {
+  return steal || skipsPause === true || name.startsWith(JOB_RECORD_PREFIX) ? undefined : store.gateOf?.(name);
 }

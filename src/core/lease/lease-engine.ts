@@ -14,6 +14,7 @@ import { gateFor, type LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
 import type { LeaseStore, StoreEvents } from "../contract/lease-store.ts";
 import { noteFailure } from "../contract/obstacle.ts";
+import { GateWait, passesGate } from "./pause.ts";
 import { PendingRequest } from "./pending-request.ts";
 import { ReleaseRetries } from "./release-retries.ts";
 import { RenewalBatches } from "./renewal-batches.ts";
@@ -31,6 +32,7 @@ export class LeaseEngine implements Engine {
   readonly accepted: AcceptedRisks | undefined;
   readonly #store: LeaseStore;
   readonly #connection: LeaseConnection;
+  readonly #gateWaits = new Set<GateWait>();
   #closing: Promise<void> | undefined;
 
   constructor(store: LeaseStore, clock: Clock) {
@@ -86,9 +88,10 @@ export class LeaseEngine implements Engine {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
       // Its grant would have to be withdrawn, and other clients would find the lock busy meanwhile.
-      const refusal = spec.wait ? undefined : gateFor(this.#connection, spec)?.refusal(spec.ttlMs);
-      if (refusal !== undefined) throw refusal;
-      const outcome = await new PendingRequest(this.#connection, spec, wasQueued, signal).wait();
+      if (!spec.wait) gateFor(this.#connection, spec)?.throwIfClosed(spec.ttlMs);
+      let outcome = await new PendingRequest(this.#connection, spec, wasQueued, signal).wait();
+      if (outcome instanceof LeaseGrant && !passesGate(this.#connection, spec, outcome))
+        outcome = await this.#waitAtGate(spec, outcome, signal);
       // Its lease expired during a pause or the server lost it, so it queues again as a new request.
       if (outcome === "lapsed") continue;
       if (outcome === "left") {
@@ -111,20 +114,43 @@ export class LeaseEngine implements Engine {
     if (this.#closing !== undefined) return Promise.reject(new ClosedError());
     const { clock, releases } = this.#connection;
     const taking = this.#takeOver(spec, token);
-    const settled = taking.then(
-      () => {},
-      () => {},
-    );
     // `close` waits for it, so that the lock can be released.
-    void releases.release(() => settled, clock.monotonicMs() + spec.ttlMs);
+    void releases.include(taking, clock.monotonicMs() + spec.ttlMs);
     return taking;
   }
 
   async #takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {
-    const grant = await takeOver(this.#connection, spec, token);
-    if (grant === null || this.#closing === undefined) return grant;
-    await grant.discard();
-    throw new ClosedError();
+    // A failover may have lost another process's takeover. The check comes first, because a takeover uses up its text.
+    const gate = gateFor(this.#connection, spec);
+    await gate?.refresh(this.clock.monotonicMs());
+    gate?.throwIfClosed(spec.ttlMs);
+    const taken = await takeOver(this.#connection, spec, token);
+    if (taken === null) return null;
+    // No signal would end a wait for the gate or the store, and a graceful shutdown lets a takeover finish.
+    const briefly = { ...spec, wait: false, storeWaitMs: undefined, isInner: true };
+    const grant = await this.#waitAtGate(briefly, taken, undefined);
+    return grant === "lapsed" ? null : grant;
+  }
+
+  async #waitAtGate(
+    spec: RequestSpec,
+    grant: LeaseGrant,
+    signal: AbortSignal | undefined,
+  ): Promise<LeaseGrant | "lapsed"> {
+    const gateWait = new GateWait(this.#connection, spec, grant);
+    if (this.#closing !== undefined) gateWait.abandon(new ClosedError());
+    this.#gateWaits.add(gateWait);
+    try {
+      return await gateWait.wait(signal);
+    } finally {
+      this.#gateWaits.delete(gateWait);
+    }
+  }
+
+  /** The requests whose callers are still waiting. */
+  *#undelivered(): Iterable<PendingRequest | GateWait> {
+    for (const request of this.#connection.requests.values()) if (request instanceof PendingRequest) yield request;
+    yield* this.#gateWaits;
   }
 
   inspect(name: string, options?: InspectOptions): Promise<Queue> {
@@ -149,9 +175,7 @@ export class LeaseEngine implements Engine {
   }
 
   withdraw(reason: ClosedError): void {
-    for (const request of this.#connection.requests.values()) {
-      if (request instanceof PendingRequest && request.spec.isInner !== true) request.abandon(reason);
-    }
+    for (const request of this.#undelivered()) if (request.spec.isInner !== true) request.abandon(reason);
   }
 
   close(): Promise<void> {
@@ -160,10 +184,8 @@ export class LeaseEngine implements Engine {
   }
 
   async #close(): Promise<void> {
-    const { alarms, releases, requests } = this.#connection;
-    for (const request of requests.values()) {
-      if (request instanceof PendingRequest) request.abandon(new ClosedError());
-    }
+    const { alarms, releases } = this.#connection;
+    for (const request of this.#undelivered()) request.abandon(new ClosedError());
     await releases.finish(CLOSE_PATIENCE_MS);
     alarms.clear();
     await this.#store.close();

@@ -11,9 +11,17 @@ import { busyError } from "./renewal-batches.ts";
 const VANISHED =
   "the store no longer has it, although its lease had not expired. Data was deleted or lost, or the server's clock jumped.";
 
-export class LeaseGrant extends BaseGrant implements Grant {
-  readonly #connection: LeaseConnection;
+/** What the request knew about how its grant came about. */
+export interface Origin {
+  /** The store issued the token after this time. Monotonic. */
+  readonly issuedAfterMs: number;
   /** See `Delivery.unanswered`. */
+  readonly mayArriveLate: boolean;
+}
+
+export class LeaseGrant extends BaseGrant implements Grant {
+  readonly issuedAfterMs: number;
+  readonly #connection: LeaseConnection;
   readonly #mayArriveLate: boolean;
   #request: LeaseRequest;
   #lease: Lease;
@@ -24,10 +32,11 @@ export class LeaseGrant extends BaseGrant implements Grant {
   #hints = 0;
   #refutedHints = 0;
 
-  constructor(connection: LeaseConnection, request: LeaseRequest, token: bigint, lease: Lease, mayArriveLate: boolean) {
+  constructor(connection: LeaseConnection, request: LeaseRequest, token: bigint, lease: Lease, origin: Origin) {
     super(request.name, token);
     this.#connection = connection;
-    this.#mayArriveLate = mayArriveLate;
+    this.issuedAfterMs = origin.issuedAfterMs;
+    this.#mayArriveLate = origin.mayArriveLate;
     this.#request = request;
     this.#lease = lease;
     connection.requests.set(request.requestId, this);
@@ -37,12 +46,17 @@ export class LeaseGrant extends BaseGrant implements Grant {
     return this.#lease;
   }
 
+  /** Whether a notification has arrived that no renewal reflects yet. */
+  get isDoubtful(): boolean {
+    return this.#refutedHints < this.#hints;
+  }
+
   /** Undefined unless the holder still counts on the lock. */
   claim(): Claim | undefined {
     const now = instant(this.#connection.clock);
     if (this.state !== "held" || remainingMs(this.#lease, now) <= 0) return undefined;
     const leaseMs = Math.max(this.#request.ttlMs, this.#storedUntilMs - now.monoMs);
-    return { request: this.#request, token: this.token, leaseMs, isDoubtful: this.#refutedHints < this.#hints };
+    return { request: this.#request, token: this.token, leaseMs, isDoubtful: this.isDoubtful };
   }
 
   protected async sendRenewal(ttlMs: number | undefined): Promise<void> {
@@ -102,7 +116,7 @@ export class LeaseGrant extends BaseGrant implements Grant {
     if (this.releasing !== undefined) return this.releasing;
     this.releasing = this.#leave(() => store.release(name, requestId, this.token));
     // A withdrawal would end the minimum hold.
-    if (this.#request.minHoldMs === 0) this.#withdrawLateCopies();
+    if (this.#request.minHoldMs === 0) this.withdrawLateCopies();
     return this.releasing;
   }
 
@@ -110,12 +124,12 @@ export class LeaseGrant extends BaseGrant implements Grant {
     const { name, requestId } = this.#request;
     if (this.releasing !== undefined) return this.releasing;
     this.releasing = this.#leave(() => this.#connection.store.withdraw(name, requestId));
-    this.#withdrawLateCopies();
+    this.withdrawLateCopies();
     return this.releasing;
   }
 
   /** A copy of the request that arrives after the release would acquire the lock again. */
-  #withdrawLateCopies(): void {
+  withdrawLateCopies(): void {
     if (!this.#mayArriveLate) return;
     const { releases, store } = this.#connection;
     const { name, requestId } = this.#request;
@@ -128,12 +142,8 @@ export class LeaseGrant extends BaseGrant implements Grant {
     const { clock, releases, renewals, requests, store } = this.#connection;
     requests.delete(requestId);
     const kept = store.handOver?.(name, requestId, this.token, ttlMs) ?? this.#renewAndEvict(ttlMs);
-    const settled = kept.then(
-      () => {},
-      () => {},
-    );
     // Replies to renewals in flight no longer count as a loss, and `close` waits for the transfer.
-    this.releasing = releases.release(() => settled, clock.monotonicMs() + ttlMs);
+    this.releasing = releases.include(kept, clock.monotonicMs() + ttlMs);
     const isKept = await kept.catch((error: unknown) => {
       // The transfer may have taken effect, but no process will receive its text.
       this.#takenUntilMs = Math.max(this.#takenUntilMs, clock.monotonicMs() + ttlMs);

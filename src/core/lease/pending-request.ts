@@ -37,7 +37,7 @@ export type Outcome = LeaseGrant | "busy" | "lapsed" | "left";
 /**
  * - `adding`: the store has not answered the command that adds the request.
  * - `waiting`: queued.
- * - `confirming`: granted, but the lease must be renewed, or the recovery gate must open, before the caller may receive the lock.
+ * - `confirming`: granted, but the lease must be renewed before the caller may receive the lock.
  * - `ended`: the caller has its outcome.
  */
 type State = "adding" | "waiting" | "confirming" | "ended";
@@ -103,8 +103,8 @@ export class PendingRequest implements Delivery {
   /** A wake-up that came while `adding`. */
   #earlyGrant: readonly [token: bigint, lease: Lease | undefined] | undefined;
   #refreshes = 0;
-  /** Whether a grant has waited at a closed gate. */
-  #wasHeldBack = false;
+  /** The store had not granted the request by this time. Monotonic. */
+  #ungrantedAtMs: number;
   /** Until then, the closed gate that this request has met remains the reason for its wait. Monotonic. */
   #pausedUntilMs = -Infinity;
   /** The time of the store's last answer, or of the first command. */
@@ -123,6 +123,7 @@ export class PendingRequest implements Delivery {
     this.#signal = signal;
     this.#lease = { from: this.#now(), ttlMs: this.request.pendingTtlMs };
     this.#heardAtMs = this.#lease.from.monoMs;
+    this.#ungrantedAtMs = this.#lease.from.monoMs;
     this.#trustsWakeups = this.request.pendingTtlMs === spec.ttlMs;
   }
 
@@ -259,6 +260,7 @@ export class PendingRequest implements Delivery {
     this.#lease = laterLease(this.#lease, { from: answer.from ?? sentAt, ttlMs: answer.ttlMs });
     if (answer.state === "held") this.#confirm(answer.token, now, isOutdated);
     else {
+      this.#ungrantedAtMs = sentAt.monoMs;
       const roundTripMs = now.monoMs - (answer.from ?? sentAt).monoMs;
       const recheckMs = answer.recheckMs === null ? Infinity : waitAfterReplyMs(answer.recheckMs, roundTripMs) + 1;
       const keepAliveMs = answer.keepAliveMs ?? keepAliveDueMs(this.#lease) - now.monoMs;
@@ -307,56 +309,20 @@ export class PendingRequest implements Delivery {
     else this.#after(COUNTDOWN_MS, () => this.#checkAt(dueMs));
   }
 
-  #confirm(token: bigint, now: Instant, isOutdated: boolean, answeredAtMs: number = now.monoMs): void {
+  #confirm(token: bigint, now: Instant, isOutdated: boolean): void {
     this.#enter("confirming");
-    if (this.#isFresh(now)) this.#complete(token, isOutdated, answeredAtMs);
+    if (this.#isFresh(now)) this.#complete(token, isOutdated);
     else if (this.#refreshes++ === MAX_REFRESHES) this.abandon(slowStoreError(this.spec.ttlMs));
     else this.check();
   }
 
   /** With `mustCheck`, a notification has arrived that no reply reflects yet. */
-  #complete(
-    token: bigint,
-    mustCheck: boolean = this.#command === "outdated",
-    answeredAtMs: number = this.#connection.clock.monotonicMs(),
-  ): void {
-    const gate = this.#gate;
-    if (gate?.covers(answeredAtMs) === false) return this.#awaitGateCheck(gate, token, mustCheck, answeredAtMs);
-    const refusal = gate?.refusal(this.spec.ttlMs);
-    if (refusal !== undefined) return this.#holdBack(refusal, mustCheck);
-    // A minimum hold counts from the store's grant, so the wait at the gate has used it up.
-    if (this.#wasHeldBack && this.spec.minHoldMs > 0) return this.requeue();
-    const grant = new LeaseGrant(this.#connection, this.request, token, this.#lease, this.#mayArriveLate);
+  #complete(token: bigint, mustCheck: boolean = this.#command === "outdated"): void {
+    const origin = { issuedAfterMs: this.#ungrantedAtMs, mayArriveLate: this.#mayArriveLate };
+    const grant = new LeaseGrant(this.#connection, this.request, token, this.#lease, origin);
     this.#enter("ended");
     if (mustCheck) grant.check();
     this.#outcome.resolve(grant);
-  }
-
-  /** The check of the server's identity counts as this request's one command. */
-  #awaitGateCheck(gate: RecoveryGate, token: bigint, mustCheck: boolean, answeredAtMs: number): void {
-    if (this.#command !== "none") {
-      gate.prefetch();
-      return this.check();
-    }
-    this.#command = mustCheck ? "outdated" : "sent";
-    gate.refresh(answeredAtMs).then(
-      () => {
-        const isOutdated = this.#command === "outdated";
-        this.#command = "none";
-        if (isOutdated) this.check();
-        else if (this.#state !== "ended") this.#confirm(token, this.#now(), false, answeredAtMs);
-      },
-      (error: unknown) => (isRetryable(error) ? this.#checkFailed(error) : this.abandon(error)),
-    );
-  }
-
-  /** Keeps the grant alive without delivering it, which preserves the order of the queue. */
-  #holdBack(refusal: Error, mustCheck: boolean): void {
-    if (!this.spec.wait) return this.abandon(refusal);
-    this.#wasHeldBack = true;
-    this.#refreshes = 0;
-    this.#checkAt(keepAliveDueMs(this.#lease));
-    if (mustCheck) this.check();
   }
 
   /** A name can move to another server while the request waits. */

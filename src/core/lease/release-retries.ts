@@ -85,6 +85,15 @@ export class ReleaseRetries {
     return promise;
   }
 
+  /** Lets `finish` wait for `work` as for a release, whatever its outcome. */
+  include(work: Promise<unknown>, untilMs: number): Promise<void> {
+    const settled = work.then(
+      () => {},
+      () => {},
+    );
+    return this.release(() => settled, untilMs);
+  }
+
   /** Sends the failed releases of `name` now, because the store responds again. */
   hurry(name: string): void {
     for (const retry of this.#retriesByName.get(name) ?? []) retry.hurry();

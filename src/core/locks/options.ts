@@ -132,7 +132,11 @@ export const CALL_WAIT_MS: unique symbol = Symbol.for(`holdfast.callWaitMs@${VER
 /** Marks a request that does not wait for its lock, but outlasts a pause of the store, because nothing would repeat it. */
 export const IS_SCHEDULED: unique symbol = Symbol.for(`holdfast.isScheduled@${VERSION}`);
 
+/** See `RequestSpec.skipsPause`. */
+export const SKIPS_PAUSE: unique symbol = Symbol.for(`holdfast.skipsPause@${VERSION}`);
+
 export interface StepOptions extends RequestOptions {
+  readonly [SKIPS_PAUSE]?: boolean;
   readonly [IS_SCHEDULED]?: boolean;
   readonly [CALL_WAIT_MS]?: number;
 }
@@ -213,7 +217,7 @@ export function checkRequest(
   // oxfmt-ignore
   return {
     name, mode, limit, weight: undefined, ttlMs, minHoldMs, maxHoldMs, graceMs, steal, client: withLabel(client, label),
-    value: undefined, signal, ifAvailable, isElection: false, onDeadlock, obstacle, limits,
+    value: undefined, signal, ifAvailable, isElection: false, onDeadlock, obstacle, limits, skipsPause: given[SKIPS_PAUSE],
   };
 }
 
@@ -224,9 +228,12 @@ export function specOf(
   isInner: boolean,
 ): RequestSpec & Record<keyof RequestSpec, unknown> {
   const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle } = request;
-  const { storeWaitMs } = request.limits;
+  const {
+    limits: { storeWaitMs },
+    skipsPause,
+  } = request;
   // oxfmt-ignore
-  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle, wait, isInner, storeWaitMs };
+  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle, wait, isInner, storeWaitMs, skipsPause };
 }
 
 function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {

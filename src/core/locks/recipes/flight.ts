@@ -6,7 +6,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { ClosedError, LockTimeoutError } from "../../../runtime/errors.ts";
 import type { HeldLock } from "../holds/held-lock.ts";
 import { disableStorage } from "../holds/nesting.ts";
-import { CALL_WAIT_MS, type LeaseOptions, type RequestOptions, type StepOptions } from "../options.ts";
+import { CALL_WAIT_MS, type LeaseOptions, type RequestOptions, SKIPS_PAUSE, type StepOptions } from "../options.ts";
 import { type Observed, OBSERVER, type ObservedRequest } from "../manager/requests.ts";
 import { type LockRequester, waiterMode } from "./wait-until-free.ts";
 
@@ -144,8 +144,13 @@ export class Flight {
     return { signal: this.#withdrawal.signal, ...this.#stepOptions() };
   }
 
+  /** A lost lock permits a second load anyway, and a restarted cache needs its values at once. */
   #stepOptions(): StepOptions & Observed {
-    return { [CALL_WAIT_MS]: this.owner.waitMs, [OBSERVER]: (request) => (this.request = request) };
+    return {
+      [SKIPS_PAUSE]: true,
+      [CALL_WAIT_MS]: this.owner.waitMs,
+      [OBSERVER]: (request) => (this.request = request),
+    };
   }
 
   /** Resolves to undefined if the lock is busy. */

@@ -1,0 +1,160 @@
+/**
+ * Keeps a grant from its caller until the recovery gate has been checked and is open. The grant keeps its place at the
+ * front of the queue meanwhile. See internals/design/recovery.md.
+ */
+import { unlessAborted, whenAborted } from "../../runtime/abort.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import { instant, sleep } from "../../runtime/clock.ts";
+import { LockLostError } from "../../runtime/errors.ts";
+import { endEpisode, isRetryable, warnOfRetry } from "../../runtime/temporary-condition.ts";
+import type { RequestSpec } from "../contract/engine.ts";
+import { keepAliveDueMs, pendingTtlMs, remainingMs } from "../contract/lease.ts";
+import { noteFailure } from "../contract/obstacle.ts";
+import type { RecoveryGate } from "../contract/recovery-gate.ts";
+import { maxPauseMs, outlasts } from "../contract/wait-policy.ts";
+import { gateFor, type LeaseConnection } from "./lease-connection.ts";
+import type { LeaseGrant } from "./lease-grant.ts";
+import { takeOver } from "./take-over.ts";
+
+/** How often a request without `storeWaitMs` tries to check the gate before it fails. */
+const MAX_ATTEMPTS = 4;
+const FIRST_RETRY_MS = 50;
+/** How often the time that is left at a closed gate is updated, for the error of a timeout. */
+const COUNTDOWN_MS = 1_000;
+
+/** Whether `grant` may be delivered without a `GateWait`. */
+export function passesGate(connection: LeaseConnection, spec: RequestSpec, grant: LeaseGrant): boolean {
+  const gate = gateFor(connection, spec);
+  if (gate === undefined) return true;
+  return gate.covers(connection.clock.monotonicMs()) && followsPause(gate, spec, grant);
+}
+
+/** A former primary can grant the name until the pause ends, so an earlier token may be lower than its last one. */
+function followsPause(gate: RecoveryGate, spec: RequestSpec, grant: LeaseGrant): boolean {
+  return grant.issuedAfterMs >= gate.opensAtMs(spec.ttlMs);
+}
+
+export class GateWait {
+  readonly spec: RequestSpec;
+  readonly #connection: LeaseConnection;
+  readonly #stop = new AbortController();
+  #grant: LeaseGrant;
+
+  constructor(connection: LeaseConnection, spec: RequestSpec, grant: LeaseGrant) {
+    this.spec = spec;
+    this.#connection = connection;
+    this.#grant = grant;
+  }
+
+  /**
+   * Resolves to a grant that may be delivered, or to `lapsed` if the lock was lost first. Rejects with the signal's
+   * reason, an engine error, or the gate's refusal if the request does not wait.
+   */
+  async wait(signal: AbortSignal | undefined): Promise<LeaseGrant | "lapsed"> {
+    const stopListening = signal && whenAborted(signal, () => this.abandon(signal.reason));
+    try {
+      signal?.throwIfAborted();
+      return await unlessAborted(this.#pass(), this.#stop.signal);
+    } catch (error) {
+      this.abandon(error);
+      if (error instanceof LockLostError) return "lapsed";
+      throw error;
+    } finally {
+      stopListening?.();
+    }
+  }
+
+  /** Ends the wait with `error` immediately, and withdraws the grant in the background. */
+  abandon(error: unknown): void {
+    this.#stop.abort(error);
+    void this.#grant.discard();
+  }
+
+  async #pass(): Promise<LeaseGrant> {
+    for (;;) {
+      this.#grant.onLoss((reason) => this.abandon(new LockLostError(this.spec.name, reason)));
+      // A name can move to another server while the request waits.
+      const gate = gateFor(this.#connection, this.spec);
+      if (gate === undefined) return this.#grant;
+      await this.#checkWithRetries(gate);
+      if (followsPause(gate, this.spec, this.#grant)) return this.#grant;
+      if (gate.closedMs(this.spec.ttlMs) > 0) await this.#rest(gate);
+      else await this.#replaceToken();
+    }
+  }
+
+  async #checkWithRetries(gate: RecoveryGate): Promise<void> {
+    const { clock, engine } = this.#connection;
+    const { obstacle, storeWaitMs, ttlMs } = this.spec;
+    const maxRetryMs = Math.max(FIRST_RETRY_MS, maxPauseMs(pendingTtlMs(ttlMs) / 6, storeWaitMs));
+    const backoff = new Backoff(clock, FIRST_RETRY_MS, maxRetryMs);
+    for (let attempt = 1; ; attempt++) {
+      try {
+        this.#stop.signal.throwIfAborted();
+        await Promise.all([gate.refresh(clock.monotonicMs()), this.#keepAlive()]);
+        // The check may have taken long, or a notification may have arrived during it.
+        await this.#keepAlive();
+        if (attempt > 1) endEpisode(engine);
+        return this.#stop.signal.throwIfAborted();
+      } catch (error) {
+        this.#stop.signal.throwIfAborted();
+        if (outlasts(this.spec, error)) warnOfRetry(engine, error);
+        else if (attempt === MAX_ATTEMPTS || !isRetryable(error)) throw error;
+        noteFailure(obstacle, error);
+      }
+      await sleep(clock, backoff.next(), this.#stop.signal);
+    }
+  }
+
+  /** Renews the grant if that is due, or if the store has hinted at a change. */
+  async #keepAlive(): Promise<void> {
+    const { clock } = this.#connection;
+    const lease = this.#grant.lease();
+    if (!this.#grant.isDoubtful && clock.monotonicMs() < keepAliveDueMs(lease)) return;
+    await this.#grant.renew();
+    // A roll call does not restore an expired lease, so a late reply must not revive it.
+    if (remainingMs(lease, instant(clock)) <= 0) throw new LockLostError(this.spec.name, "expired");
+  }
+
+  /** Waits until the gate opens or the next keep-alive is due. */
+  async #rest(gate: RecoveryGate): Promise<void> {
+    const { clock, engine } = this.#connection;
+    const { obstacle, ttlMs, wait } = this.spec;
+    const dueMs = keepAliveDueMs(this.#grant.lease());
+    for (let refusal = gate.refusal(ttlMs); refusal !== undefined; refusal = gate.refusal(ttlMs)) {
+      if (!wait) throw refusal;
+      warnOfRetry(engine, refusal);
+      noteFailure(obstacle, refusal);
+      const leftMs = dueMs - clock.monotonicMs();
+      if (leftMs <= 0) return;
+      await sleep(clock, Math.min(leftMs, gate.closedMs(ttlMs), COUNTDOWN_MS), this.#stop.signal);
+    }
+  }
+
+  /** Transfers the lock to this request, which gives it a new token and starts its minimum hold again. */
+  async #replaceToken(): Promise<void> {
+    const { clock, releases } = this.#connection;
+    const transfer = this.#transfer();
+    void releases.include(transfer, clock.monotonicMs() + this.spec.ttlMs);
+    await transfer;
+  }
+
+  async #transfer(): Promise<void> {
+    const { clock, releases, store } = this.#connection;
+    const { name, ttlMs } = this.spec;
+    const previous = this.#grant;
+    const { token } = previous;
+    const next = await previous
+      .handOver(ttlMs)
+      .then(() => takeOver(this.#connection, this.spec, token))
+      .catch(() => null);
+    previous.withdrawLateCopies();
+    if (next === null) {
+      // The request queues again, and reports any failure of the store then.
+      void releases.release(async () => void (await store.evict(name, token)), clock.monotonicMs() + ttlMs, name);
+      throw new LockLostError(name, "expired");
+    }
+    this.#grant = next;
+    if (this.#stop.signal.aborted) await next.discard();
+  }
+}
