@@ -74,7 +74,7 @@ const NOTHING = "return 1";
 const ONE_COMMAND = "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))";
 const REFUSED = /^(?:ReplyError: )?STALETOKEN (?<epoch>\d+):(?<token>\d+)/;
 const VOLATILE = /^(?:ReplyError: )?VOLATILEPOLICY (?<policy>volatile-\w+)?/;
-const ALL_KEYS = /^(?:ReplyError: )?ALLKEYSPOLICY (?<policy>[\w-]+)/;
+const EVICTING = /^(?:ReplyError: )?EVICTINGPOLICY (?<policy>\S+)/;
 const RISK = "so Redis may evict the marks of a fence, which then accepts stale tokens";
 const POLICY_CHECK_INTERVAL_MS = 60_000;
 
@@ -86,7 +86,7 @@ interface Server {
   latestDetection?: Promise<unknown>;
   /** When a fence with `rememberMs` looks for a volatile policy again. */
   nextCheckMs: number;
-  /** Until then, the server is assumed not to have an `allkeys-*` policy. */
+  /** Until then, the server is assumed not to evict keys without an expiry. */
   trustedUntilMs: number;
 }
 
@@ -213,7 +213,7 @@ class ScriptedFence implements RedisFence {
     return await this.#sendGuarded(PLAIN, body, keys, args);
   }
 
-  /** An `allkeys-*` policy is looked for in the same script, once a minute. */
+  /** A policy that evicts any key is looked for in the same script, once a minute. */
   async #sendGuarded({ usual, refusing }: Variants, body: string, keys: string[], args: string[]): Promise<unknown> {
     const nowMs = systemClock.monotonicMs();
     if (nowMs < this.#server.trustedUntilMs || this.#accepted.has("eviction"))
@@ -234,7 +234,7 @@ class ScriptedFence implements RedisFence {
 }
 
 function policyError(error: unknown): ConfigError | undefined {
-  const policy = ALL_KEYS.exec(messageOf(error))?.groups?.["policy"];
+  const policy = EVICTING.exec(messageOf(error))?.groups?.["policy"];
   if (policy === undefined) return undefined;
   const cause = `maxmemory-policy is ${policy}, ${RISK}`;
   return new ConfigError(refusalOf({ check: "eviction", cause, remedy: "set it to noeviction or volatile-lru" }));

@@ -73,6 +73,32 @@ test("an allkeys policy with a limit is refused before anything is written, unle
   assert.equal(await redis.command("GET", "count"), "3");
 });
 
+// Dragonfly's cache mode reports "eviction" (dragonflydb/dragonfly, src/server/server_family.cc). Upstash's policy is
+// "optimistic-volatile" (upstash/docs, redis/features/eviction.mdx). Both evict keys without an expiry.
+for (const policy of ["eviction", "optimistic-volatile"]) {
+  test(`the policy ${policy} is refused like an allkeys policy`, async (t) => {
+    const redis = await server(t, { open: true });
+    const client = closing(t, new Redis(redis.url));
+    const renaming = `local real = redis
+      local redis = setmetatable({ pcall = function(command, ...)
+        local reply = real.pcall(command, ...)
+        return command == 'INFO' and (string.gsub(reply, 'noeviction', '${policy}')) or reply
+      end }, { __index = real })\n`;
+    const evalsha = () => Promise.reject(new Error("NOSCRIPT No matching script"));
+    const enter = (options) =>
+      redisFence({ evalsha, eval: (script, ...rest) => client.eval(renaming + script, ...rest) }, options).enter(
+        "a",
+        1n,
+      );
+    await enter();
+    await redis.command("CONFIG", "SET", "maxmemory", "64mb");
+    for (const options of [{}, { rememberMs: HOUR_MS }, { rememberMs: HOUR_MS, evictionProtection: true }]) {
+      await assert.rejects(enter(options), { code: "CONFIG", message: new RegExp(`is ${policy},.*accept`) });
+      await enter({ ...options, accept: ["eviction"] });
+    }
+  });
+}
+
 test("a hidden policy changes no result", async (t) => {
   const { url } = await server(t, { privileges: "-info" });
   const drivers = [

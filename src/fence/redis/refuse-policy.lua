@@ -1,4 +1,7 @@
--- Returns the error ALLKEYSPOLICY, before anything is written, if the server can evict any mark. Part of guarded.lua.
+-- Returns the error EVICTINGPOLICY, before anything is written, if the server may evict any mark. Part of guarded.lua.
 -- read-policy.lua defines the variables.
 
-if policy and hasLimit and string.find(policy, '^allkeys%-') then return redis.error_reply('ALLKEYSPOLICY ' .. policy) end
+-- Compatible servers have other names for allkeys-*, such as Dragonfly's "eviction" and Upstash's "optimistic-volatile".
+if policy and hasLimit and policy ~= 'noeviction' and not string.find(policy, '^volatile%-') then
+  return redis.error_reply('EVICTINGPOLICY ' .. policy)
+end

@@ -37,7 +37,7 @@ class Template {
 
 export interface Variants {
   readonly usual: Template;
-  /** Also refuses an `allkeys-*` policy. */
+  /** Also refuses a policy that evicts any key. */
   readonly refusing: Template;
 }
 
