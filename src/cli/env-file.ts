@@ -13,31 +13,39 @@ import { isSameStore, refuseMovingPath, withoutLogin } from "./store-location.ts
 
 /** What `--store-env` reads. */
 const OWN_VARIABLES = ["HOLDFAST_URL", "HOLDFAST_LABEL", "HOLDFAST_IMPORT"];
+const FILE_OPTIONS = ["store-env", "env-file"] as const;
+const NOT_UTF8 = "is not valid UTF-8. Save the file as UTF-8.";
 
-type FileOption = "store-env" | "env-file";
+type FileOption = (typeof FILE_OPTIONS)[number];
 type Variables = NodeJS.Dict<string>;
 
 interface EnvFile {
   readonly path: string;
   readonly variables: Variables;
-  /** An unquoted `#` ends HOLDFAST_URL in the middle of a word. */
-  readonly isUrlCut: boolean;
+  /** Whether an unquoted `#` ends the variable's value in the middle of a word. */
+  readonly isCut: (name: string) => boolean;
+  readonly isSingleQuoted: (name: string) => boolean;
 }
 
 const withheld: NodeJS.ProcessEnv = {};
 
 /** Adds the variables of the given files to `environment`. Throws `Failure`. */
 export async function applyEnvFiles(given: Arguments, environment: NodeJS.ProcessEnv): Promise<void> {
-  if (given.has("store-env")) {
-    const variables = await loadEnvFiles(given, "store-env", environment);
-    for (const name of OWN_VARIABLES) {
-      if (variables[name] === undefined || environment[name] !== undefined) continue;
-      environment[name] = variables[name];
-      withheld[name] = undefined;
+  const option = FILE_OPTIONS.find((each) => given.has(each));
+  if (option === undefined) return;
+  const files = await Promise.all(given.texts(option).map((path) => readEnvFile(option, path)));
+  checkStore(given, option, files, environment["HOLDFAST_URL"]);
+  // As in Node, a later file overrides an earlier one, and the environment overrides both.
+  for (const file of files.toReversed()) {
+    for (const [name, value] of Object.entries(file.variables)) {
+      if (environment[name] !== undefined || (option === "store-env" && !OWN_VARIABLES.includes(name))) continue;
+      const isUnusedUrl = option === "store-env" && name === "HOLDFAST_URL" && hasStoreOption(given);
+      const problem = isUnusedUrl ? undefined : valueProblem(file, name);
+      if (problem !== undefined)
+        throw new Failure(EXIT.config, `${name} in --${option} ${quoted(file.path)} ${problem}`);
+      environment[name] = value;
+      if (option === "store-env") withheld[name] = undefined;
     }
-  } else if (given.has("env-file")) {
-    const variables = await loadEnvFiles(given, "env-file", environment);
-    for (const [name, value] of Object.entries(variables)) environment[name] ??= value;
   }
 }
 
@@ -46,20 +54,29 @@ export function withheldVariables(): NodeJS.ProcessEnv {
   return withheld;
 }
 
-/** As in Node, a later file overrides an earlier one, and the environment overrides both. */
-async function loadEnvFiles(given: Arguments, option: FileOption, environment: NodeJS.ProcessEnv): Promise<Variables> {
-  const paths = given.texts(option);
-  const files = await Promise.all(paths.map((path) => readEnvFile(option, path)));
-  const variables: Variables = Object.assign({}, ...files.map((file) => file.variables));
-  if (["local", "url", "url-file"].some((other) => given.has(other))) return variables;
-  const inherited = environment["HOLDFAST_URL"];
+/** Each of these would give the variable another value than the file's author meant. The value may be a secret. */
+function valueProblem(file: EnvFile, name: string): string | undefined {
+  const value = file.variables[name] ?? "";
+  if (file.isCut(name)) return "ends at an unquoted #. Put the value in single quotes, or a space before a comment.";
+  if (value.includes("${") && !file.isSingleQuoted(name)) {
+    return "refers to another variable, which is not expanded. Write the complete value, or use single quotes for a literal ${…}.";
+  }
+  return value.includes("\ufffd") ? NOT_UTF8 : undefined;
+}
+
+function hasStoreOption(given: Arguments): boolean {
+  return ["local", "url", "url-file"].some((option) => given.has(option));
+}
+
+/** Throws `Failure` unless an option, the files or the `inherited` URL select a store, and only one. */
+function checkStore(given: Arguments, option: FileOption, files: EnvFile[], inherited: string | undefined): void {
+  if (hasStoreOption(given)) return;
   const urlFile = files.findLast((file) => "HOLDFAST_URL" in file.variables);
   if (urlFile !== undefined) checkUrl(option, urlFile, inherited);
   else if (inherited === undefined && !given.has("kubeconfig") && !given.has("context")) {
-    const source = `--${option} ${paths.map(quoted).join(", ")}`;
+    const source = `--${option} ${files.map(({ path }) => quoted(path)).join(", ")}`;
     throw new Failure(EXIT.config, `${source} does not set HOLDFAST_URL. Add HOLDFAST_URL=URL to it, or pass --url.`);
   }
-  return variables;
 }
 
 /** Throws `Failure` unless the command will use the store that `file` names. */
@@ -68,7 +85,7 @@ function checkUrl(option: FileOption, file: EnvFile, inherited: string | undefin
   const source = `HOLDFAST_URL in --${option} ${quoted(file.path)}`;
   // The inherited URL may come from the same file, through a loader that has expanded its references.
   const isExpanded = inherited !== undefined && inherited !== url && hasReference(url);
-  const problem = isExpanded ? undefined : urlProblem(url, file.isUrlCut);
+  const problem = isExpanded ? undefined : urlProblem(url, file.isCut("HOLDFAST_URL"));
   if (problem !== undefined) throw new Failure(EXIT.config, `${source} ${problem}`);
   if (url === "" || hasReference(withoutLogin(url))) return;
   if (inherited !== undefined && !isSameStore(url, inherited)) {
@@ -87,8 +104,7 @@ function urlProblem(url: string, isCut: boolean): string | undefined {
   if (/^sqlite:.*[\r\n]/i.test(url.trim())) {
     return String.raw`contains a line break, which is what \n and \r mean in double quotes. Use single quotes.`;
   }
-  if (url.includes("\ufffd")) return "is not valid UTF-8. Save the file as UTF-8.";
-  return undefined;
+  return url.includes("\ufffd") ? NOT_UTF8 : undefined;
 }
 
 /** A `$` is literal in a password, where it cannot select another store, and in MongoDB's `authSource=$external`. */
@@ -102,8 +118,15 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
   // Node's `parseEnv` loses a variable after an indented line or a trailing blank, depending on its version.
   const { parse } = await import("dotenv");
   const variables = parse(text);
-  const uncutUrl = parse(text.replaceAll(/(?<=\S)#/g, "%23"))["HOLDFAST_URL"] ?? "";
-  return { path, variables, isUrlCut: uncutUrl.startsWith(`${variables["HOLDFAST_URL"]}%23`) };
+  // The parser does not say how a value was written. That shows when NUL, which the text lacks, replaces the syntax.
+  const withoutComments = parse(text.replaceAll(/(?<=\S)#/g, "\0"));
+  const withoutQuotes = parse(text.replaceAll("'", "\0"));
+  return {
+    path,
+    variables,
+    isCut: (name) => withoutComments[name]?.startsWith(`${variables[name]}\0`) === true,
+    isSingleQuoted: (name) => withoutQuotes[name]?.startsWith("\0") === true && !variables[name]?.startsWith("'"),
+  };
 }
 
 function readEnvText(option: FileOption, path: string): string {

@@ -4,6 +4,8 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
+import { parseArguments } from "../../src/cli/arguments.ts";
+import { applyEnvFiles } from "../../src/cli/env-file.ts";
 import { isSameStore } from "../../src/cli/store-location.ts";
 import { connect } from "../../src/index.ts";
 import { longTest } from "../support/long-test.ts";
@@ -47,6 +49,39 @@ test("stray blanks hide no variable, and remain in quoted values", async () => {
     ".env": "A= \nHOLDFAST_URL=memory: \t\r\n   \n  # a='note\n\tB='a= \n  b'\nD=\t\r\nC=1",
   });
   assert.equal(await call(["run", "a", ...LOAD, "-c", 'echo "[$A][$B][$C][$D]"']), "0 [][a= \n  b][1][]");
+});
+
+test("a value that would not arrive as written is refused by name, unless it is overridden", async () => {
+  const lines = {
+    "A=s3cret#1": /unquoted #/,
+    "A=#s3cret": /unquoted #/,
+    "A=s3cret${B}": /not expanded/,
+    [`A="'s3cret\${B}'"`]: /not expanded/,
+    "A=s3cret\xe9": /not valid UTF-8/,
+  };
+  const literal = "A='x#${B}='#note\nB=\"1#2\" # caf\xe9 ${C}\nC='\n${A}'";
+  const { cwd } = await project({ literal: Buffer.from(literal, "latin1"), later: "A=later" });
+  const load = async (option, files, environment = {}) => {
+    const words = ["ls", "--url=memory:", ...files.map((file) => `--${option}=${join(cwd, file)}`)];
+    await applyEnvFiles(parseArguments(words), environment);
+    return environment;
+  };
+  for (const [line, cause] of Object.entries(lines)) {
+    writeFileSync(join(cwd, ".env"), `${line}\r\nHOLDFAST_LABEL${line.slice(1)}\r\n`, "latin1");
+    const message = (name) => new RegExp(`^(?!.*s3cret)${name} in .*${cause.source}`);
+    const label = { HOLDFAST_LABEL: "web" };
+    await assert.rejects(load("env-file", [".env"]), { message: message("A") });
+    await assert.rejects(load("store-env", [".env"]), { message: message("HOLDFAST_LABEL") });
+    assert.deepEqual(await load("store-env", [".env"], { ...label }), label);
+    assert.deepEqual(await load("env-file", [".env"], { ...label, A: "" }), { ...label, A: "" });
+    assert.deepEqual(await load("env-file", [".env", "later"], { ...label }), { ...label, A: "later" });
+  }
+  assert.deepEqual(await load("env-file", ["literal"]), { A: "x#${B}=", B: "1#2", C: "\n${A}" });
+});
+
+test("--local works in a directory whose name has a semicolon", async () => {
+  const { cwd, call } = await project({});
+  assert.equal(await call([...RUN, "--local"], { XDG_STATE_HOME: join(cwd, "a;b") }), "0 ran");
 });
 
 longTest("UTF-16 is decoded by its byte order mark, and named without one", async () => {
