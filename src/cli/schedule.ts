@@ -9,7 +9,7 @@ import {
   occurrenceAt,
   type Schedule,
 } from "../jobs/calendar/schedule.ts";
-import { DAY_MS, firstInstant, isoTime, localClock } from "../jobs/calendar/time-zone.ts";
+import { DAY_MS, firstInstant, isoTime, localClock, refuseAbbreviation } from "../jobs/calendar/time-zone.ts";
 import { describeJob, type LockManager } from "../index.ts";
 import { type Arguments, UsageError } from "./arguments.ts";
 import { say } from "./report.ts";
@@ -52,6 +52,8 @@ export function readSchedule(given: Arguments): GivenSchedule | undefined {
   try {
     const checked = checkSchedule(schedule, Date.now());
     if (given.command.runs) checkUnambiguous(checked);
+    // Without the option, `show` and `clear` use the stored zone, which an earlier release may have abbreviated.
+    else if (checked.timeZone !== undefined) refuseAbbreviation("the time zone", checked.timeZone);
   } catch (error) {
     throw asUsageError(given, error);
   }

@@ -138,6 +138,8 @@ test("a mistake is named", () => {
     ["run x --once-per 1d --time-zone Mars -- c", /time zone must be/],
     ["run x --retry-failed -- c", /requires --once-per/],
     ["run x --once-per 1d --time-zone BST -- c", /such as Europe\/London/],
+    ["show x --once-per 1d --time-zone BST", /such as Europe\/London/],
+    ["clear x --cron @daily --time-zone BST", /such as Europe\/London/],
     ["run x --cron daily -- c", /cron expression must have five or six fields/],
     ["run x --cron @daily --once-per 1d -- c", /^--cron cannot be combined/],
     ["run x --at 2026-03-01 -- c", /^--at requires/],
