@@ -48,7 +48,7 @@ export function chooseStore(given: Arguments, environment: NodeJS.ProcessEnv): S
   const imports = [environment["HOLDFAST_IMPORT"] || [], given.texts("import")].flat();
   if (given.has("local")) {
     const path = localPath(environment);
-    const url = `sqlite:${encodeURI(path).replaceAll(/[?#]/g, encodeURIComponent)}`;
+    const url = `sqlite:${encodeURI(path).replaceAll(/[?#;]/g, encodeURIComponent)}`;
     return { url, shown: path, isLocal: true, isEmbedded: true, imports };
   }
   const file = given.text("url-file");

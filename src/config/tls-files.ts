@@ -1,8 +1,10 @@
 /** Reads the certificates and keys that a URL names. Node accepts only PEM, and silently ignores any other CA file. */
+import type { SecureContextOptions } from "node:tls";
 import { ConfigError } from "../runtime/errors.ts";
 import { decodeText, readSmallFile, sizeLimit } from "./small-file.ts";
 
 const PEM_START = "-----BEGIN ";
+const MISMATCHED_KEY = "the client key does not match the client certificate. Use the key for which it was issued.";
 
 /** Reads the file that the URL parameter `name` refers to. Throws `ConfigError`. */
 export function readTlsFile(name: string, path: string): Buffer {
@@ -37,6 +39,31 @@ export function readPem(name: string, path: string, isVerified = true): string {
   throw new ConfigError(`${name} in the URL names ${path}, which contains no ${expected}. ${advice}`);
 }
 
+type ClientKey = {
+  readonly [Field in "cert" | "key" | "pfx" | "passphrase"]?: SecureContextOptions[Field] | undefined;
+};
+
+/** Throws `ConfigError` for a key that each connection attempt would fail on, which would look like an outage. */
+export function checkClientKey({ cert, key, pfx, passphrase }: ClientKey): void {
+  if (!key && !pfx) return;
+  try {
+    process.getBuiltinModule("node:tls").createSecureContext({ cert, key, pfx, passphrase });
+  } catch (error) {
+    const { message } = error as Error;
+    if (message.includes("mismatch")) throw new ConfigError(MISMATCHED_KEY);
+    const isEncrypted = /bad decrypt|bad password|interrupted|mac verify/.test(message);
+    const advice = isEncrypted
+      ? "It is encrypted, and its passphrase is missing or wrong. Decrypt it, for example with 'openssl pkey'."
+      : "Check that the files are complete, with their line breaks and without indentation.";
+    throw new ConfigError(`cannot load the client key or its certificate (${message}). ${advice}`);
+  }
+  if (typeof cert !== "string" || typeof key !== "string") return;
+  // OpenSSL compares a key only with a certificate of the same algorithm, and otherwise presents none.
+  const { createPrivateKey, X509Certificate } = process.getBuiltinModule("node:crypto");
+  if (createPrivateKey({ key, passphrase }).asymmetricKeyType !== new X509Certificate(cert).publicKey.asymmetricKeyType)
+    throw new ConfigError(MISMATCHED_KEY);
+}
+
 /** Returns undefined if `content` has no certificate, or with `isKey` no private key. */
 export function toPem(content: Buffer, isKey: boolean): string | undefined {
   const convert = isKey ? keyToPem : certificatesToPem;
@@ -44,7 +71,7 @@ export function toPem(content: Buffer, isKey: boolean): string | undefined {
   return convert(content) ?? convert(Buffer.from(decodeText(content), "base64"));
 }
 
-/** The key is not parsed, because it may be encrypted. */
+/** The key may be encrypted, so only `checkClientKey` parses it. */
 function keyToPem(content: Buffer): string | undefined {
   const text = decodeText(content);
   return /PRIVATE KEY-----\s*\n./.test(text) ? text : undefined;

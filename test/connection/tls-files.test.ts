@@ -1,6 +1,7 @@
 /** The formats and the size limit of certificate files, under every name that a URL can give them. */
 import assert from "node:assert/strict";
-import { X509Certificate } from "node:crypto";
+import { execFileSync } from "node:child_process";
+import { createPrivateKey, generateKeyPairSync, X509Certificate } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -12,12 +13,14 @@ import { startPostgres } from "../../servers/postgres.ts";
 import { startRedis } from "../../servers/redis.ts";
 import { readPem } from "../../src/config/tls-files.ts";
 import { readWord } from "../../src/engines/kubernetes/credentials.ts";
+import { resolveOptions as mongodbOptions } from "../../src/engines/mongodb/options.ts";
 import { engineForUrl } from "../../src/engines/registry.ts";
+import { zookeeper } from "../../src/engines/zookeeper/index.ts";
 import { connect } from "../../src/index.ts";
 import { longTest } from "../support/long-test.ts";
 
 const { path } = await temporaryDirectory("tls-files");
-const { authority, keyFile } = await createCertificate(path);
+const { authority, certificateFile, keyFile } = await createCertificate(path);
 const key = readFileSync(keyFile, "utf8");
 
 function file(content) {
@@ -69,6 +72,47 @@ for (const start of [
   });
 }
 
+const PKCS8 = { type: "pkcs8", format: "pem" };
+const encryptedKey = createPrivateKey(key).export({ ...PKCS8, cipher: "aes-128-cbc", passphrase: "s3cret" });
+const UNUSABLE_KEYS = [
+  [key.replaceAll(/^/gm, "    "), /client key.*indentation/],
+  [key.slice(0, 100), /client key.*complete/],
+  [encryptedKey, /client key.*encrypted/],
+  [generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export(PKCS8), /client key does not match/],
+  [generateKeyPairSync("ed25519").privateKey.export(PKCS8), /client key does not match/],
+];
+const identity = file("");
+const pkcs12 = ["pkcs12", "-export", "-passout", "pass:s3cret", "-in", certificateFile, "-inkey", keyFile];
+execFileSync("openssl", [...pkcs12, "-out", identity]);
+
+test("a damaged, encrypted or mismatched client key is refused", async () => {
+  const own = `cert=${certificateFile}&key=`;
+  for (const [content, message] of UNUSABLE_KEYS) {
+    const urls = [
+      `rediss://127.0.0.1:1?${own}`,
+      `rediss://127.0.0.1:1?insecureTls=true&${own}`,
+      `redlock:rediss://127.0.0.1:1,rediss://127.0.0.1:2,rediss://127.0.0.1:3?${own}`,
+      ...["postgres", "mysql", "mongodb", "zookeeper"].map((scheme) => `${scheme}://127.0.0.1:1/app?tls=true&${own}`),
+      `postgres://127.0.0.1:1/app?sslcert=${certificateFile}&sslkey=`,
+      `mysql://127.0.0.1:1/app?tls=true&ssl-cert=${certificateFile}&ssl-key=`,
+      `kubernetes://127.0.0.1:1/app?${own}`,
+    ].map((start) => start + file(content));
+    const both = file(`${readFileSync(certificateFile, "utf8")}${content}`);
+    for (const url of [...urls, `mongodb://127.0.0.1:1/app?tls=true&tlsCertificateKeyFile=${both}`])
+      await assert.rejects(connect(url), { code: "CONFIG", message }, url);
+  }
+  const wrong = `postgres://127.0.0.1:1/app?sslidentity=${identity}&sslpassword=wrong`;
+  await assert.rejects(engineForUrl(wrong), { code: "CONFIG", message: /passphrase/ });
+});
+
+test("an encrypted client key is accepted with its passphrase", async () => {
+  const own = `tls=true&cert=${certificateFile}&key=${file(encryptedKey)}`;
+  await engineForUrl(`postgres://127.0.0.1:1/app?${own}&sslpassword=s3cret`);
+  await engineForUrl(`mysql://127.0.0.1:1/app?${own}&ssl={"passphrase":"s3cret"}`);
+  zookeeper({ url: `zookeeper://127.0.0.1:1?${own}`, tls: { passphrase: "s3cret" } });
+  mongodbOptions({ url: `mongodb://127.0.0.1:1/app?${own}&tlsCertificateKeyFilePassword=s3cret` }).source();
+});
+
 test("other credential files are limited too", async () => {
   for (const start of ["postgres://127.0.0.1:1/app?sslidentity=", "kubernetes://127.0.0.1:1/app?tokenFile="]) {
     await assert.rejects(engineForUrl(start + large), { code: "CONFIG", message: /too large/ });
@@ -83,7 +127,7 @@ test("a CA that verifies nothing is not checked", async (t) => {
   for (const start of [
     "rediss://127.0.0.1:1?insecureTls=true&ca=",
     "postgres://127.0.0.1:1/app?sslmode=no-verify&sslrootcert=",
-    `postgres://127.0.0.1:1/app?sslidentity=${keyFile}&sslcert=`,
+    `postgres://127.0.0.1:1/app?sslidentity=${identity}&sslpassword=s3cret&sslcert=`,
     "mysql://127.0.0.1:1/app?sslaccept=accept_invalid_certs&sslcert=",
   ]) {
     await engineForUrl(start + invalid[0]);

@@ -9,6 +9,7 @@ import { mysql } from "../../src/engines/mysql/index.ts";
 import { redis } from "../../src/engines/redis/index.ts";
 import { redlock } from "../../src/engines/redlock/index.ts";
 import { engineForUrl } from "../../src/engines/registry.ts";
+import { parseSqliteUrl } from "../../src/engines/sqlite/url.ts";
 import { zookeeper } from "../../src/engines/zookeeper/index.ts";
 import { resolveOptions as zookeeperSettings } from "../../src/engines/zookeeper/options.ts";
 import { ConfigError, connect, EngineUnavailableError, registerEngine } from "../../src/index.ts";
@@ -85,6 +86,43 @@ test("a parameter that selects the store is applied or refused", async () => {
   ]) {
     await engineForUrl(url);
   }
+});
+
+test("a stray character in a name that selects the locks is refused, unless it is percent-encoded", async () => {
+  const names = [
+    "redis://h?prefix=a",
+    "redis://h?keyPrefix=a",
+    "redlock:redis://a,redis://b,redis://c?keyPrefix=a",
+    "postgres://h/d?holdfastSchema=a",
+    "zookeeper://h/a",
+    "zookeeper://h?root=/a",
+    "mongodb://h/a",
+    "mongodb://h?database=a",
+    "mongodb://h?dbName=a",
+    "dynamodb://locks?ttlAttribute=a",
+    "sqlite:/a",
+  ];
+  for (const start of names) {
+    const isFile = start.startsWith("sqlite");
+    for (const stray of [...';"`”\u200b\u00ad\u2060\u3164\ufe0f\ufffd\t\u00a0', ...(isFile ? "" : "'’\\")]) {
+      const escape = stray === "'" ? "%27" : encodeURIComponent(stray);
+      const message = new RegExp(`contains .*other locks.*write it as ${escape} `);
+      await assert.rejects(engineForUrl(`${start}${stray}b`), { code: "CONFIG", message }, start + stray);
+    }
+    await assert.rejects(engineForUrl(`${start};`), { code: "CONFIG" });
+    await engineForUrl(`${start}%3B%E2%80%8Bé`);
+  }
+  for (const url of ["dynamodb://locks;", "kubernetes://h/a;", "postgres://h/d?holdfastSchema=a &migrate=true"])
+    await assert.rejects(engineForUrl(url), { code: "CONFIG" }, url);
+  assert.equal(zookeeperSettings({ url: "zookeeper://h/a%3B%27" }).root, "/a;'");
+  assert.equal(parseSqliteUrl(String.raw`sqlite:C:\Bob's app\a%3B.db`).path, String.raw`C:\Bob's app\a;.db`);
+  redis({ url: `redis://:p;"'@h?password=p;"'`, prefix: "a;" });
+});
+
+test("the URL that prisma dev has printed is accepted", async () => {
+  // github.com/prisma/prisma/discussions/29085
+  const pool = "connection_limit=1&connect_timeout=0&max_idle_connection_lifetime=0&pool_timeout=0";
+  await engineForUrl(`postgres://h/d?sslmode=disable&${pool}&single_use_connections=true&socket_timeout=0`);
 });
 
 test("the parameters that tune a driver's timeouts and pool are accepted", async () => {

@@ -3,6 +3,7 @@ import type { UrlParameters } from "../../config/parameters.ts";
 import { booleanOption, type OptionTable, readOptions, stringOption } from "../../config/option-table.ts";
 import { withoutLogins } from "../../config/rotated-login.ts";
 import { contradiction, readTls, TLS_OPTIONS, type TlsSettings } from "../../config/tls.ts";
+import { checkClientKey } from "../../config/tls-files.ts";
 import { decode, type HostPort, parseUrl, type ServerUrl } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import type { Library } from "./connection.ts";
@@ -183,5 +184,6 @@ function readRedisTls(parameters: Map<string, string>, secureScheme: string | un
   if (tls?.rejectUnauthorized === false && /required/i.test(certificates)) {
     throw contradiction("insecureTls=true", "ssl_cert_reqs=required");
   }
+  if (tls !== undefined) checkClientKey(tls);
   return tls;
 }

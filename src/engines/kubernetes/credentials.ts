@@ -4,7 +4,7 @@ import { resolve } from "node:path";
 import { type AcceptedRisks, refuseUnlessAccepted, type Risk } from "../../config/accept.ts";
 import { readSmallText, sizeLimit } from "../../config/small-file.ts";
 import { readTls } from "../../config/tls.ts";
-import { readPem, toPem } from "../../config/tls-files.ts";
+import { checkClientKey, readPem, toPem } from "../../config/tls-files.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { hideSecret } from "../../runtime/secrets.ts";
 
@@ -49,6 +49,7 @@ export function fromFiles(host: string, port: number, parameters: Map<string, st
   const read = (): Credentials => {
     const contents = pemFiles.map(({ name, path }) => [name, readPem(name, path, tls?.rejectUnauthorized)] as const);
     const pems = { ...tls, ...Object.fromEntries(contents) };
+    checkClientKey(pems);
     if (tokenPath === undefined) return pems;
     // The path is not quoted, because it may be a misplaced token.
     const token = readWord(tokenPath, "tokenFile", "It must be the path of a file that contains only the token.");
@@ -92,6 +93,7 @@ export function fromKubeConfig(config: KubeConfigLike, accepted: AcceptedRisks):
         const content = credentials[field];
         if (Buffer.isBuffer(content)) credentials[field] = pemOf(field, content, !cluster.skipTLSVerify);
       }
+      checkClientKey(credentials);
       // Its agent opens a connection for each request, so it is used only to reach a proxy.
       if (!proxyUrl) delete credentials.agent;
       return credentials;

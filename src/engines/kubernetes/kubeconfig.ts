@@ -1,4 +1,5 @@
 /** Loads a kubeconfig file with `@kubernetes/client-node`, which is an optional peer dependency. */
+import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { readSmallText, sizeLimit } from "../../config/small-file.ts";
@@ -6,11 +7,18 @@ import { importFailure, loadDriver } from "../../runtime/driver.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { type KubeConfigLike, readWord } from "./credentials.ts";
 
-interface KubeConfig extends KubeConfigLike {
+interface Entries {
+  readonly clusters: readonly object[];
+  readonly users: readonly object[];
+  readonly contexts: readonly object[];
+  readonly currentContext: string | undefined;
+}
+
+interface KubeConfig extends KubeConfigLike, Entries {
   getUser(name: string): object | null;
+  loadFromOptions(entries: Entries): void;
   loadFromString(text: string): void;
   makePathsAbsolute(directory: string): void;
-  mergeConfig(other: KubeConfig): void;
   setCurrentContext(name: string): void;
 }
 
@@ -50,21 +58,30 @@ export async function loadKubeConfig(file: string | undefined, context: string |
 
 function defaultPaths(client: Client): string[] {
   const listed = (process.env["KUBECONFIG"] ?? "").split(delimiter).filter((path) => path !== "");
-  return listed.length > 0 ? listed : [join(client.findHomeDir() ?? homedir(), ".kube", "config")];
+  if (listed.length === 0) return [join(client.findHomeDir() ?? homedir(), ".kube", "config")];
+  // Like kubectl, this skips a missing file.
+  const existing = listed.filter((path) => existsSync(path));
+  if (existing.length > 0) return existing;
+  throw new ConfigError("none of the files that KUBECONFIG lists exists. Correct it, or pass --kubeconfig.");
 }
 
 function loadFiles(client: Client, paths: readonly string[]): KubeConfig {
   try {
     const configs = paths.map((path) => loadFile(client, resolve(path)));
-    return configs.reduce((merged, next) => {
-      merged.mergeConfig(next);
-      return merged;
+    // As in kubectl, the first entry with a name applies. The client's `mergeConfig` refuses a repeated name.
+    const merged = new client.KubeConfig();
+    merged.loadFromOptions({
+      clusters: configs.flatMap(({ clusters }) => clusters),
+      users: configs.flatMap(({ users }) => users),
+      contexts: configs.flatMap(({ contexts }) => contexts),
+      currentContext: configs.find(({ currentContext }) => currentContext)?.currentContext,
     });
+    return merged;
   } catch (error) {
     if (error instanceof ConfigError) throw error;
     // A YAML error quotes lines of the file, which contains credentials.
     const { code, message } = error as NodeJS.ErrnoException;
-    const reason = code ?? MISSING_FIELD.exec(message)?.[0] ?? "invalid content or duplicate names";
+    const reason = code ?? MISSING_FIELD.exec(message)?.[0] ?? "invalid content";
     throw new ConfigError(`cannot load the kubeconfig (${reason}). Check it with 'kubectl config view'.`);
   }
 }
@@ -77,6 +94,8 @@ function loadFile(client: Client, path: string): KubeConfig {
     throw new ConfigError(`${requirement}; ${JSON.stringify(path)} is larger. Check the path.`);
   }
   const config = new client.KubeConfig();
+  // kubectl accepts an empty file.
+  if (text.trim() === "") return config;
   config.loadFromString(text);
   config.makePathsAbsolute(dirname(path));
   // The client drops `tokenFile`, which kubectl reads.

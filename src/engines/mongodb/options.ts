@@ -2,8 +2,9 @@
 import { type AcceptedRisks, acceptedRisks, acceptOption, type AcceptOptions } from "../../config/accept.ts";
 import { factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
 import { currentLogin } from "../../config/rotated-login.ts";
+import { refuseStrayCharacters } from "../../config/stray-characters.ts";
 import { readTls, type TlsSettings } from "../../config/tls.ts";
-import { readPem } from "../../config/tls-files.ts";
+import { checkClientKey, readPem } from "../../config/tls-files.ts";
 import { decode, parseUrl, type ServerUrl } from "../../config/url.ts";
 import { pollIntervalOption } from "../../core/record/engine.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
@@ -96,6 +97,8 @@ function clientArguments(url: ServerUrl, timeoutMs: number): ClientArguments {
   const { scheme, parameters, path } = url;
   if (!/^mongodb(\+srv)?$/.test(scheme) || url.hosts.length === 0)
     throw new ConfigError(`the URL must have the scheme mongodb or mongodb+srv and a host, as in ${EXAMPLE_URL}`);
+  // MongoDB creates any database on first use.
+  refuseStrayCharacters("the database", path);
   // Without these, `tls` is left to the driver, which turns it on for mongodb+srv.
   const hasOwnTls = ["ca", "cert", "key", "insecureTls"].some((name) => parameters.has(name));
   const enabledBy = scheme === "mongodb+srv" ? scheme : parameters.get("ssl") === "true" ? "ssl=true" : undefined;
@@ -149,6 +152,8 @@ function readDriverFiles(url: ServerUrl, own: TlsSettings | undefined): Partial<
   };
   const ca = own?.ca ?? read("tlsCAFile");
   const identity = own?.key === undefined ? read("tlsCertificateKeyFile") : undefined;
+  const passphrase = given.get("tlscertificatekeyfilepassword") ?? given.get("passphrase");
+  checkClientKey({ cert: own?.cert ?? identity, key: own?.key ?? identity, passphrase });
   // Otherwise NODE_TLS_REJECT_UNAUTHORIZED decides, as it does in the driver.
   const asksToVerify = isVerified && (given.get("tls") === "true" || ca !== undefined);
   return {

@@ -6,6 +6,7 @@ import { existsSync } from "node:fs";
 import { checkKnown } from "../../config/known-options.ts";
 import { booleanOption } from "../../config/option-table.ts";
 import { contradiction, readTls, TLS_OPTIONS } from "../../config/tls.ts";
+import { checkClientKey } from "../../config/tls-files.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { parseJson } from "../../runtime/json.ts";
 import { SSL_FIELDS } from "./mysql2.ts";
@@ -84,6 +85,7 @@ export function readUrlTls(parameters: Map<string, string>): UrlTls {
     }
     return { ssl: driverSsl, isOptional };
   }
+  checkClientKey({ ...driverSsl, ...tls });
   const rejectUnauthorized = tls.rejectUnauthorized && insecureBy === undefined && (verifiedBy ?? tls.ca) !== undefined;
   return { ssl: { ...driverSsl, ...tls, rejectUnauthorized, verifyIdentity }, isOptional };
 }

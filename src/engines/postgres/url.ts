@@ -11,7 +11,7 @@ import {
   stringOption,
 } from "../../config/option-table.ts";
 import { contradiction, isPrivateCa, readTls, TLS_OPTIONS } from "../../config/tls.ts";
-import { readPem, readTlsFile } from "../../config/tls-files.ts";
+import { checkClientKey, readPem, readTlsFile } from "../../config/tls-files.ts";
 import { decode, parseUrl, type ServerUrl, urlText } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 
@@ -73,8 +73,8 @@ const HARMLESS =
   connect_timeout gssencmode keepalives keepalives_count keepalives_idle keepalives_interval load_balance_hosts
   sslcompression sslsni target_session_attrs tcp_user_timeout
 
-  connection_limit max_connection_lifetime max_idle_connection_lifetime pgbouncer pool_timeout schema socket_timeout
-  statement_cache_size
+  connection_limit max_connection_lifetime max_idle_connection_lifetime pgbouncer pool_timeout schema
+  single_use_connections socket_timeout statement_cache_size
 
   fetch_types idle_timeout keep_alive max max_lifetime max_pipeline prepare search_path
 
@@ -208,5 +208,6 @@ function withCertificates(own: ConnectionOptions, given: SslParameters): Connect
   addFile("key", "sslkey", sslkey);
   if (sslidentity) tls.pfx = readTlsFile("sslidentity", sslidentity);
   if (sslpassword) tls.passphrase = sslpassword;
+  checkClientKey(tls);
   return tls;
 }

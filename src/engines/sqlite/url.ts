@@ -1,5 +1,6 @@
 /** Parses a `sqlite:` URL. */
 import { UrlParameters } from "../../config/parameters.ts";
+import { refuseStrayCharacters } from "../../config/stray-characters.ts";
 import { urlText } from "../../config/url.ts";
 import { withoutSlashesBeforeDrive } from "../../platform/file-system.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -11,6 +12,7 @@ export function parseSqliteUrl(url: string | URL): { path: string; parameters: U
   if (/^([a-z][a-z0-9+.-]+:)?\/\/[^/]/i.test(encoded)) {
     throw new ConfigError("a sqlite: URL must not have a host. Write sqlite:/absolute/path or sqlite:./relative/path.");
   }
+  refuseStrayCharacters("the path", encoded, "file");
   const path = decodePath(encoded.replace(/^\/\/\//, "/"));
   const parameters = new UrlParameters(query);
   if (path === ":memory:" || parameters.get("mode") === "memory") {

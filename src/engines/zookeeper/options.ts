@@ -6,6 +6,7 @@ import { checkPath } from "../../clients/zookeeper/paths.ts";
 import { booleanOption, factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
 import { UrlParameters } from "../../config/parameters.ts";
 import { readTls, TLS_OPTIONS } from "../../config/tls.ts";
+import { checkClientKey } from "../../config/tls-files.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { engineError } from "./errors.ts";
@@ -58,6 +59,7 @@ export function resolveOptions(options: object): SessionSettings {
   parameters.refuseUnknown([OPTIONS, LOGIN_OPTIONS, TLS_OPTIONS]);
   const login = readLogin(url, parameters);
   const tls = mergeTls(values.tls, parameters);
+  if (tls !== undefined) checkClientKey(tls);
   const { root = "/holdfast" } = values;
   const servers = url?.hosts.map(({ host, port = 2181 }) => hostText({ host, port })).join(",") ?? values.servers;
   if (typeof servers !== "string") throw new ConfigError('zookeeper() requires a url, or servers such as "host:2181"');

@@ -1,6 +1,7 @@
 /** Parses a `zookeeper:` URL and its credentials. */
 import type { AuthOptions, SaslOptions } from "../../clients/zookeeper/index.ts";
 import { booleanOption, readOptions } from "../../config/option-table.ts";
+import { refuseStrayCharacters } from "../../config/stray-characters.ts";
 import { contradiction } from "../../config/tls.ts";
 import { decode, parseUrl, type ServerUrl, urlText } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -25,6 +26,7 @@ export function parseZooKeeperUrl(given: string | URL): ServerUrl {
   if (url.path.includes(",") || /[?&]root=[^&]*,/.test(text)) throw new ConfigError(COMMA_IN_ROOT);
   if (url.path.length > 1) {
     if (url.parameters.has("root")) throw contradiction("the parameter root", "the path");
+    refuseStrayCharacters("the root", url.path);
     url.parameters.set("root", decode(url.path).replace(/\/$/, ""));
   }
   return url;

@@ -9,6 +9,7 @@ import { type AddressInfo, createConnection, type Socket } from "node:net";
 import { delimiter, dirname, join } from "node:path";
 import { pipeline } from "node:stream";
 import { test, type TestContext } from "node:test";
+import { rootCertificates } from "node:tls";
 import { promisify } from "node:util";
 import { installPackage } from "../../../servers/npm.ts";
 import { kubernetes } from "../../../src/engines/kubernetes/index.ts";
@@ -83,6 +84,14 @@ for (const version of ["1.4.0", "2.0.2"]) {
     for (const KUBECONFIG of ["", file, [other, "", file].join(delimiter)]) {
       assert.equal((await run(["--context=test"], undefined, { KUBECONFIG })).stdout, "ran\n", KUBECONFIG);
     }
+    // kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig: the first file to set a key wins.
+    const [later, empty] = [`${file}.later`, `${file}.empty`];
+    writeFileSync(later, "contexts:\n- { name: test, context: { cluster: gone, user: test } }\n");
+    writeFileSync(empty, "");
+    const runWith = (...paths: string[]) => run(["--context=test"], undefined, { KUBECONFIG: paths.join(delimiter) });
+    assert.equal((await runWith(`${file}.missing`, empty, file, file, later)).stdout, "ran\n");
+    await assert.rejects(runWith(later, file), { code: 78, stderr: /no cluster "gone"/ });
+    await assert.rejects(runWith(`${file}.missing`), { code: 78, stderr: /none of the files that KUBECONFIG lists/ });
     truncateSync(file, 2 ** 30);
     for (const option of [`--kubeconfig=${file}`, "--context=test"]) {
       await assert.rejects(run([option]), { code: 78, stderr: /at most 16 MiB/ });
@@ -112,6 +121,7 @@ for (const version of ["1.4.0", "2.0.2"]) {
       return run(["--kubeconfig", file]);
     };
     assert.equal((await runWith({ tokenFile: "token" })).stdout, "ran\n");
+    const damagedKey = "-----BEGIN PRIVATE KEY-----\nAAAA\n";
     const damaged = { "certificate-authority": undefined, "certificate-authority-data": btoa("-----BEGIN CERT") };
     for (const [stderr, ...fields] of [
       [/cannot read the kubeconfig's tokenFile \(ENOENT\)/, { tokenFile: "missing" }],
@@ -119,6 +129,7 @@ for (const version of ["1.4.0", "2.0.2"]) {
       [/no cluster "gone"/, { token }, {}, { cluster: "gone" }],
       [/no user "gone"/, { token }, {}, { user: "gone" }],
       [/context.cluster is missing/, { token }, {}, { cluster: undefined }],
+      [/client key/, { "client-certificate-data": btoa(rootCertificates[0]), "client-key-data": btoa(damagedKey) }],
       [/certificate-authority-data .* damaged/, { token }, damaged],
     ]) {
       await assert.rejects(runWith(...fields), { code: 78, stderr });
