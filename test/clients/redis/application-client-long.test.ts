@@ -28,10 +28,10 @@ for (const library of [...LIBRARIES, REDIS_4]) {
 }
 
 for (const library of LIBRARIES) {
-  test(`${library.name}, Sentinel: no command arrives on the application's connection`, async (t) => {
+  test(`${library.name}, Sentinel: no lock command arrives on the application's connection`, async (t) => {
     const user = await library.sentinel(ports(group.sentinels), group.masterName);
     t.after(user.close);
-    await assertUnused(user.client, [group.master], library.name.startsWith("redis") ? "client|info" : "exists");
+    await assertUnused(user.client, [group.master], "client|info");
   });
 }
 

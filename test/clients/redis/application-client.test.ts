@@ -51,7 +51,7 @@ for (const library of [...LIBRARIES, REDIS_4]) {
   test(`${library.name}: no lock command arrives on the application's connection`, async (t) => {
     const user = await library.single(server.url);
     t.after(user.close);
-    await assertUnused(user.client, [server], library.name.startsWith("redis") ? "client|info" : "exists");
+    await assertUnused(user.client, [server], "client|info");
   });
 }
 

@@ -7,25 +7,18 @@ import { Redis as Redis5 } from "ioredis5";
 import { createClient, createSentinel } from "redis";
 import { createClient as createClient4 } from "redis4";
 import { createClient as createClient5, createSentinel as createSentinel5 } from "redis5";
-import { eventually } from "../../../engine-kit/expect.ts";
-import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startSentinelRedis } from "../../../servers/redis-topologies.ts";
 import { REDIS_LOGIN, startRedis } from "../../../servers/redis.ts";
 import { redis } from "../../../src/engines/redis/index.ts";
 import { connect } from "../../../src/index.ts";
 
-const users = { unlisted: "on >secret ~* &* +@all -client|list", admin: "on >secret ~* &* +@all" };
-// No client of `unselected` runs SELECT.
-const [server, unselected, group] = await Promise.all([
-  startRedis({ users }),
-  startRedis({ users }),
-  startSentinelRedis({ replicas: 1 }),
-]);
-after(() => Promise.all([server, unselected, group].map((each) => each.stop())));
+const users = { admin: "on >secret ~* &* +@all", plain: "on >secret ~* &* +@all -client" };
+const [server, group] = await Promise.all([startRedis({ users }), startSentinelRedis({ replicas: 1 })]);
+after(() => Promise.all([server, group].map((each) => each.stop())));
 
 const IOREDIS = { "ioredis 6": Redis, "ioredis 5": Redis5 };
 const NODE_REDIS = { "redis 6": createClient, "redis 5": createClient5, "redis 4": createClient4 };
-const urlOf = (user, database, { port } = server) => `redis://${user}:secret@127.0.0.1:${port}/${database}`;
+const urlOf = (user, database) => `redis://${user}:secret@127.0.0.1:${server.port}/${database}`;
 
 function closedWith(t, client) {
   t.after(() => client.isOpen !== false && (client.destroy ? client.destroy() : client.disconnect()));
@@ -42,10 +35,14 @@ async function assertLocksIn(t, client, database, { url } = server) {
   }
 }
 
-async function block(client, on = server) {
-  const blocked = client.blpop ? client.blpop("never", 0) : client.blPop("never", 0);
-  blocked.catch(() => {});
-  await eventually(5_000, "BLPOP", async () => /flags=b /.test(String(await on.command("CLIENT", "LIST"))));
+function assertRefused(client, state) {
+  return assert.rejects(connect(redis({ client })), { code: "CONFIG", message: new RegExp(`database.*${state}`) });
+}
+
+async function assertBlocked(client) {
+  (client.blpop ? client.blpop("never", 0) : client.blPop("never", 0)).catch(() => {});
+  const engine = redis({ client, connectTimeoutMs: 3_000 });
+  await assert.rejects(connect(engine), { code: "ENGINE_UNAVAILABLE", message: /blocking command.*another client/ });
 }
 
 const RAW_SELECTS = {
@@ -54,57 +51,12 @@ const RAW_SELECTS = {
   "a transaction": (client) => client.multi().call("SELECT", "5").exec(),
 };
 
-for (const [name, Client] of Object.entries(IOREDIS)) {
-  describe(name, () => {
+describe("each driver", { concurrency: 3 }, () => {
+  for (const [name, Client] of Object.entries(IOREDIS)) {
     for (const [how, select] of Object.entries(RAW_SELECTS)) {
-      test(`${name}: SELECT in ${how} is found without a command on the client`, async (t) => {
+      test(`${name}: SELECT in ${how}`, async (t) => {
         const client = closedWith(t, new Client(urlOf("admin", 1)));
         await select(client);
-        const { bytesWritten } = client.stream;
-        await assertLocksIn(t, client, 5);
-        assert.equal(client.stream.bytesWritten, bytesWritten);
-      });
-    }
-
-    test(`${name}: SELECT, after the statistics were reset`, async (t) => {
-      const own = await startRedis({ users });
-      t.after(() => own.stop());
-      const client = closedWith(t, new Client(urlOf("admin", 0, own)));
-      await client.call("SELECT", "5");
-      await own.command("CONFIG", "RESETSTAT");
-      const locks = await connect(redis({ client }));
-      await locks.acquire("a");
-      assert.equal(await client.exists("holdfast:{a}"), 1);
-      client.disconnect();
-      await locks.close();
-    });
-
-    test(`${name}: SELECT, without CLIENT LIST`, async (t) => {
-      const client = closedWith(t, new Client(urlOf("unlisted", 0)));
-      await client.call("SELECT", "5");
-      await assertLocksIn(t, client, 5);
-    });
-
-    test(`${name}: SELECT, behind address translation`, async (t) => {
-      const proxy = await startFaultProxy(server.port);
-      const client = closedWith(t, new Client(`redis://admin:secret@${proxy.address}`));
-      t.after(() => proxy.close());
-      await client.call("SELECT", "5");
-      await assertLocksIn(t, client, 5);
-    });
-
-    test(`${name}: SELECT that waits behind BLPOP`, async (t) => {
-      const client = closedWith(t, new Client(urlOf("admin", 0)));
-      await block(client);
-      client.call("SELECT", "5").catch(() => {});
-      await assertLocksIn(t, client, 5);
-    });
-
-    for (const [state, enter] of Object.entries({ blocked: block, subscribed: (client) => client.subscribe("news") })) {
-      test(`${name}: SELECT, then ${state}`, async (t) => {
-        const client = closedWith(t, new Client(urlOf("admin", 0)));
-        await client.call("SELECT", "5");
-        await enter(client);
         await assertLocksIn(t, client, 5);
       });
     }
@@ -116,74 +68,62 @@ for (const [name, Client] of Object.entries(IOREDIS)) {
       await assertLocksIn(t, client, 5, group.master);
     });
 
-    test(`${name}: no command without CLIENT LIST, on a server where no database was selected`, async (t) => {
-      const client = closedWith(t, new Client(urlOf("unlisted", 0, unselected)));
-      await client.ping();
-      const { bytesWritten } = client.stream;
-      await assertLocksIn(t, client, 0, unselected);
-      assert.equal(client.stream.bytesWritten, bytesWritten);
+    test(`${name}: without CLIENT INFO, select() is confirmed and a raw SELECT is refused`, async (t) => {
+      const client = closedWith(t, new Client(urlOf("plain", 1)));
+      await client.select(3);
+      await assertLocksIn(t, client, 3);
+      await client.call("SELECT", "5");
+      await assertRefused(client, "cannot determine");
     });
 
-    test(`${name}: closed, on a server where no database was selected`, async (t) => {
-      const client = new Client(unselected.url);
-      await Promise.all([client.ping(), client.quit(), once(client, "end")]);
-      await assertLocksIn(t, client, 0, unselected);
+    test(`${name}: a blocked client is refused`, (t) => assertBlocked(closedWith(t, new Client(urlOf("admin", 0)))));
+
+    test(`${name}: a subscriber in RESP2 is refused`, async (t) => {
+      const client = closedWith(t, new Client(urlOf("admin", 0), { protocol: 2 }));
+      await client.subscribe("news");
+      await assertRefused(client, "is a subscriber");
     });
 
-    test(`${name}: SELECT, then closed, is refused`, async () => {
+    test(`${name}: a closed client is refused`, async () => {
       const client = new Client(server.url);
-      await Promise.all([client.call("SELECT", "5"), client.quit(), once(client, "end")]);
-      await assert.rejects(connect(redis({ client })), { code: "CONFIG", message: /database.*is closed/ });
+      await Promise.all([client.ping(), client.quit(), once(client, "end")]);
+      await assertRefused(client, "is closed");
     });
-  });
-}
+  }
 
-for (const [name, create] of Object.entries(NODE_REDIS)) {
-  describe(name, () => {
-    const subscribe = (client) => client.subscribe("news", () => {});
-    for (const [state, enter] of Object.entries({ blocked: block, subscribed: subscribe })) {
-      test(`${name}: ${state}`, async (t) => {
-        const client = await closedWith(t, create({ url: urlOf("admin", 3) })).connect();
-        await enter(client);
-        await assertLocksIn(t, client, 3);
-      });
+  for (const [name, create] of Object.entries(NODE_REDIS)) {
+    const open = (t, options = {}) => closedWith(t, create({ url: urlOf("admin", 0), ...options })).connect();
 
-      test(`${name}: ${state}, without CLIENT LIST, on a server where no database was selected`, async (t) => {
-        const client = await closedWith(t, create({ url: urlOf("unlisted", 0, unselected) })).connect();
-        await enter(client, ...(enter === block ? [unselected] : []));
-        await assertLocksIn(t, client, 0, unselected);
-      });
-    }
-
-    test(`${name}: SELECT, then subscribed in RESP2, is refused`, async (t) => {
-      const client = await closedWith(t, create({ url: urlOf("admin", 0), RESP: 2 })).connect();
+    test(`${name}: SELECT, then blocked for a moment`, async (t) => {
+      const client = await open(t);
       await client.sendCommand(["SELECT", "5"]);
-      await subscribe(client);
-      await assert.rejects(connect(redis({ client })), { code: "CONFIG", message: /database.*is a subscriber/ });
+      await Promise.all([client.blPop("never", 0.3), assertLocksIn(t, client, 5)]);
     });
 
-    test(`${name}: SELECT, then blocked, waits for the client`, async (t) => {
-      const client = await closedWith(t, create({ url: urlOf("admin", 0) })).connect();
+    test(`${name}: a blocked client is refused`, async (t) => assertBlocked(await open(t)));
+
+    test(`${name}: a subscriber in RESP2 is refused`, async (t) => {
+      const client = await open(t, { RESP: 2 });
+      await client.subscribe("news", () => {});
+      await assertRefused(client, "is a subscriber");
+    });
+
+    if (create === createClient4) continue;
+
+    test(`${name}: SELECT, then subscribed in RESP3`, async (t) => {
+      const client = await open(t, { RESP: 3 });
       await client.sendCommand(["SELECT", "5"]);
-      await Promise.all([client.blPop("never", 1), assertLocksIn(t, client, 5)]);
+      await client.subscribe("news", () => {});
+      await assertLocksIn(t, client, 5);
     });
 
-    if (create === createClient4) return;
-
-    test(`${name}: closed, on a server where no database was selected`, async (t) => {
-      const client = await create({ url: unselected.url }).connect();
-      await client.close();
-      await assertLocksIn(t, client, 0, unselected);
-    });
-
-    test(`${name}: select(), then closed, is refused`, async () => {
-      const client = await create({ url: server.url }).connect();
-      await client.select(7);
+    test(`${name}: a closed client is refused`, async (t) => {
+      const client = await open(t);
       client.destroy();
-      await assert.rejects(connect(redis({ client })), { code: "CONFIG", message: /database.*is closed/ });
+      await assertRefused(client, "is closed");
     });
-  });
-}
+  }
+});
 
 for (const [name, create] of Object.entries({ "redis 6": createSentinel, "redis 5": createSentinel5 })) {
   test(`${name}: SELECT through Sentinels`, async (t) => {

@@ -16,8 +16,7 @@ import {
   untilServing,
 } from "../connection.ts";
 import { requireNextTick } from "./fake-timers.ts";
-import { type DatabaseDetails, ioredisProbe, recordedDatabase } from "./ioredis-database.ts";
-import { SelectedDatabase } from "./selected-database.ts";
+import { type ApplicationClient, SelectedDatabase } from "./selected-database.ts";
 import { type ClientState, startupOf } from "./startup.ts";
 import { SERVERS_PER_LOOKUP } from "../topology/lookup.ts";
 import { type SentinelRouting, sentinelRouting } from "../topology/sentinel-source.ts";
@@ -52,8 +51,11 @@ export interface IoredisModule {
 }
 
 /** Members that are kept out of the public types, because their declarations differ between versions. */
-type Details = DatabaseDetails & {
-  readonly options: { readonly keyPrefix?: string | Buffer };
+type Details = {
+  readonly options: Partial<HostPort & { path: string; db: number; keyPrefix: string | Buffer }>;
+  readonly condition?: { readonly select?: number; readonly subscriber?: unknown };
+  /** The state before the connection was lost, until the next one is ready. */
+  readonly prevCondition?: { readonly select?: number } | null;
   /** Of a Cluster. */
   readonly startupNodes?: readonly (string | number | Partial<HostPort>)[];
   readonly stream?: ResettableSocket & { cork?(): void; uncork?(): void; ref?(): void; unref?(): void };
@@ -112,7 +114,7 @@ export function ioredisDialer({ default: Redis }: IoredisModule, settings: Sourc
 
 /** The source for the user's client of one server or a Sentinel group. */
 export function ioredisSource(client: IoredisClient & Details, settings: ClientSettings): Source {
-  const selected = new SelectedDatabase(ioredisProbe(client, settings.prefix), settings);
+  const selected = new SelectedDatabase(applicationClientOf(client, settings.prefix), settings);
   const database = (): number => selected.current;
   const openOwn = (atOnce?: boolean, overrides?: object): Connection => {
     const openIn = (db: number): Connection =>
@@ -135,6 +137,23 @@ export function ioredisSource(client: IoredisClient & Details, settings: ClientS
       close: async () => {},
     }),
   };
+}
+
+function applicationClientOf(client: IoredisClient & Details, prefix: string): ApplicationClient {
+  const { host, port, path, sentinels, name }: Details["options"] & SentinelOptions = client.options;
+  return {
+    address: sentinels ? `the master ${name}` : (path ?? `${host}:${port}`),
+    prefix,
+    assumed: () => recordedDatabase(client),
+    isClosed: () => client.status === "end",
+    isSubscriber: () => Boolean(client.condition?.subscriber),
+    send: (command) => client.call(...command),
+  };
+}
+
+/** The driver records only a command named "select" in lower case, and so misses `call("SELECT")`. */
+function recordedDatabase({ prevCondition, condition, options }: Details): number {
+  return (prevCondition ?? condition)?.select ?? options.db ?? 0;
 }
 
 /** Starts a lazy client, as its first command would. */

@@ -19,7 +19,7 @@ import {
 } from "../connection.ts";
 import type { Emitter } from "./error-guard.ts";
 import { requireNextTickInNode } from "./fake-timers.ts";
-import { type DatabaseProbe, SelectedDatabase } from "./selected-database.ts";
+import { type ApplicationClient, SelectedDatabase } from "./selected-database.ts";
 import { type ClientState, startupOf } from "./startup.ts";
 import { type ResettableSocket, resetSocket } from "../../../runtime/reset-socket.ts";
 
@@ -170,7 +170,7 @@ export function selectedDatabaseOf(
 ): SelectedDatabase {
   const commands = (client.options?.legacyMode === true && client.v4) || client;
   const socket: Partial<HostPort & { path: string }> = client.options?.socket ?? {};
-  const probe: DatabaseProbe = {
+  const application: ApplicationClient = {
     address: socket.path ?? seedAddress(socket),
     prefix,
     assumed: () => client.options?.database ?? 0,
@@ -178,7 +178,7 @@ export function selectedDatabaseOf(
     isSubscriber: () => client.isPubSubActive === true,
     send: (command) => withRealImmediate(() => commands.sendCommand(command, PLAIN)),
   };
-  return new SelectedDatabase(probe, settings);
+  return new SelectedDatabase(application, settings);
 }
 
 /** The source for the user's Cluster client, one of whose nodes provides the settings; see cluster.ts. */

@@ -1,7 +1,7 @@
 /**
  * Determines the database of the application's client. node-redis keeps `select()` private, and neither it nor ioredis
- * notices a raw SELECT. Only the server knows, and Holdfast's own connection cannot always find out. This file
- * therefore holds the only commands that an engine sends through the application's client.
+ * notices a raw SELECT. The client therefore runs CLIENT INFO or, where that is unavailable, writes a key that Holdfast
+ * must find. These are the only commands that an engine sends through the application's client.
  */
 import { ConfigError } from "../../../runtime/errors.ts";
 import { withTimeout } from "../../../runtime/timeouts.ts";
@@ -13,50 +13,39 @@ import {
   replyCode,
   translate,
 } from "../errors.ts";
-import { waitAtMost } from "../topology/lookup.ts";
 import { closesConnection } from "../topology/proxy.ts";
 
 const CLIENT_INFO: Command = ["client", "info"];
 const PROBE_TTL_MS = 60_000;
-/** After this much silence, the client may be in a blocking command such as BLPOP. */
-const MAYBE_BLOCKED_MS = 250;
-/** In CLIENT LIST: a blocked connection on which another command is waiting. */
-const BLOCKED = / flags=\S*b.* qbuf=[1-9]/;
-const SUBSCRIBED = / flags=\S*P/;
 
-/** The application's client. */
-export interface DatabaseProbe {
+export interface ApplicationClient {
   /** The server's address, for messages. */
   readonly address: string;
   /** The start of a key that the account may write, as a command must contain it. */
   readonly prefix: string;
   /** The database according to the driver. */
   readonly assumed: () => number;
-  /** The database, if the driver's state proves it. */
-  readonly known?: () => number | undefined;
   readonly isClosed: () => boolean;
   readonly isSubscriber: () => boolean;
-  /** The fields `addr` and `laddr` of CLIENT LIST, if the driver reveals its socket and its pending commands. */
-  readonly addresses?: () => string;
   readonly send: Connection["send"];
 }
 
 /** Opens connections to the database of the application's client, which it determines once. */
 export class SelectedDatabase {
-  readonly #probe: DatabaseProbe;
+  readonly #client: ApplicationClient;
   readonly #settings: SourceSettings;
   #lookup: Promise<void> | undefined;
   /** The result, and what the driver assumed at that time. */
   #found: { readonly database: number; readonly assumed: number } | undefined;
 
-  constructor(probe: DatabaseProbe, settings: SourceSettings) {
-    this.#probe = probe;
+  constructor(client: ApplicationClient, settings: SourceSettings) {
+    this.#client = client;
     this.#settings = settings;
   }
 
   /** Reliable once a connection has been ready. A selection that the driver records later replaces the result. */
   get current(): number {
-    const assumed = this.#probe.assumed();
+    const assumed = this.#client.assumed();
     if (this.#found !== undefined && this.#found.assumed !== assumed) this.#found = { database: assumed, assumed };
     return this.#found?.database ?? assumed;
   }
@@ -75,141 +64,74 @@ export class SelectedDatabase {
 
   /** Keeps its connection if the driver was right, because the server may have no room for another. */
   async #lookUp(open: () => Connection, adopt: Adopt): Promise<void> {
-    const assumed = this.#probe.assumed();
-    const known = this.#probe.known?.();
-    const database = known ?? (await this.#ask(open, adopt));
-    this.#found = { database, assumed };
-    if (known !== undefined || database !== assumed) await adopt(open());
+    const assumed = this.#client.assumed();
+    const { own, hasClientInfo } = await this.#connect(open, adopt);
+    const reported = hasClientInfo ? databaseIn(await this.#ask(CLIENT_INFO)) : undefined;
+    if (reported === undefined) await this.#requireSameDatabase(own);
+    this.#found = { database: reported ?? assumed, assumed };
+    if (this.current !== assumed) await adopt(open());
   }
 
-  async #ask(open: () => Connection, adopt: Adopt): Promise<number> {
-    const settings = this.#settings;
-    // A proxy would close the application's connection on this command.
+  /** Tries CLIENT INFO on a connection of Holdfast's, because a proxy would close the application's on it. */
+  async #connect(open: () => Connection, adopt: Adopt): Promise<{ own: Connection; hasClientInfo: boolean }> {
     const trial = (connection: Connection): Promise<unknown> => connection.send(CLIENT_INFO);
     const own = await adopt(open());
-    const failure = await inTime(trial(own), settings).then(
-      () => undefined,
-      (error: unknown) => translate(error, []),
-    );
-    if (failure === undefined || replyCode(failure) !== undefined)
-      return await new Lookup(this.#probe, own, false, settings).database();
-    if (!(failure instanceof RedisConnectionLostError)) throw failure;
-    const isProxy = await closesConnection(open, trial, settings);
-    return await new Lookup(this.#probe, await adopt(open()), isProxy, settings).database();
-  }
-}
-
-/** One attempt. `own` is Holdfast's connection to the assumed database. */
-class Lookup {
-  readonly #probe: DatabaseProbe;
-  readonly #own: Connection;
-  readonly #isProxy: boolean;
-  readonly #settings: SourceSettings;
-
-  constructor(probe: DatabaseProbe, own: Connection, isProxy: boolean, settings: SourceSettings) {
-    this.#probe = probe;
-    this.#own = own;
-    this.#isProxy = isProxy;
-    this.#settings = settings;
-  }
-
-  async database(): Promise<number> {
-    const probe = this.#probe;
-    if (probe.isClosed()) {
-      if (await this.#isNothingSelected()) return 0;
-      throw this.#refusal("is closed", "Connect the lock manager before you close the client, or use a URL.");
+    try {
+      await this.#inTime(trial(own));
+      return { own, hasClientInfo: true };
+    } catch (error) {
+      if (isUnavailableCommand(error) || replyCode(error) === "ERR") return { own, hasClientInfo: false };
+      if (!(translate(error, []) instanceof RedisConnectionLostError)) throw error;
     }
-    const addresses = probe.addresses?.();
-    if (addresses !== undefined) {
-      const [listed] = await this.#databasesOf((line) => line.includes(addresses));
-      if (listed !== undefined) return listed;
-      if (await this.#isNothingSelected()) return 0;
-    }
-    if (!probe.isSubscriber()) return await this.#askClient();
-    if (await this.#isAssumedRight(SUBSCRIBED)) return probe.assumed();
-    // Only a subscriber in RESP3 accepts other commands.
-    return await this.#askClient().catch((error: unknown) => {
-      if (error instanceof RedisOutcomeUnknownError) throw error;
-      throw this.#refusal("is a subscriber", "Pass another client, or a URL.");
-    });
+    const isProxy = await closesConnection(open, trial, this.#settings);
+    return { own: await adopt(open()), hasClientInfo: !isProxy };
   }
 
-  async #askClient(): Promise<number> {
-    const reported = this.#isProxy ? undefined : await this.#reportedDatabase();
-    if (reported !== undefined) return reported;
-    if (await this.#sharesDatabase()) return this.#probe.assumed();
-    const { address, prefix } = this.#probe;
+  /** Rejects with `ConfigError` unless `own` finds a key that the application's client has written. */
+  async #requireSameDatabase(own: Connection): Promise<void> {
+    const { address, prefix } = this.#client;
+    const key = `${prefix}probe:${Buffer.from(this.#settings.clock.randomBytes(16)).toString("hex")}`;
+    try {
+      await this.#ask(["set", key, "1", "px", String(PROBE_TTL_MS)]);
+      if (Number(await this.#inTime(own.send(["del", key]))) === 1) return;
+    } catch (error) {
+      if (!isUnavailableCommand(error)) throw error;
+    }
     throw new ConfigError(
       `the client of ${address} has selected a database that Holdfast cannot determine. ` +
         `Pass the database as an option of the client and allow SET and DEL on ${prefix}*, or allow CLIENT INFO.`,
     );
   }
 
-  async #reportedDatabase(): Promise<number | undefined> {
-    let isSilent = true;
-    const reply = this.#probe.send(CLIENT_INFO).finally(() => (isSilent = false));
-    await waitAtMost(this.#settings.clock, MAYBE_BLOCKED_MS, reply);
-    if (isSilent && (await this.#isAssumedRight(BLOCKED)) && isSilent) return this.#probe.assumed();
-    return databaseIn(await this.#textOf(reply));
-  }
-
-  /** Whether Holdfast's connection finds a key that the application's client has written. */
-  async #sharesDatabase(): Promise<boolean> {
-    const settings = this.#settings;
-    const key = `${this.#probe.prefix}probe:${Buffer.from(settings.clock.randomBytes(16)).toString("hex")}`;
+  /** Sends a command through the application's client. */
+  async #ask(command: Command): Promise<unknown> {
+    const client = this.#client;
+    const problem = (state: string, advice = "Pass another client, or a URL."): string =>
+      `Holdfast cannot determine the database of the client of ${client.address}, which ${state}. ${advice}`;
+    if (client.isClosed())
+      throw new ConfigError(
+        problem("is closed", "Connect the lock manager before you close the client, or use a URL."),
+      );
     try {
-      await inTime(this.#probe.send(["set", key, "1", "px", String(PROBE_TTL_MS)]), settings);
-      return Number(await inTime(this.#own.send(["del", key]), settings)) === 1;
+      const silence = problem("does not reply, as during a blocking command such as BLPOP");
+      return await this.#inTime(client.send(command), silence);
     } catch (error) {
-      if (isUnavailableCommand(error)) return false;
-      throw error;
+      // Only a subscriber in RESP3 accepts other commands.
+      const isRefused = client.isSubscriber() && !(error instanceof RedisOutcomeUnknownError);
+      throw isRefused ? new ConfigError(problem("is a subscriber")) : error;
     }
   }
 
-  /** For a client that cannot reply: whether every connection in its `state` uses the assumed database. */
-  async #isAssumedRight(state: RegExp): Promise<boolean> {
-    const databases = await this.#databasesOf((line) => state.test(line));
-    if (databases.length === 0) return await this.#isNothingSelected();
-    return databases.every((database) => database === this.#probe.assumed());
-  }
-
-  /** Whether the server has never executed SELECT. Statistics can be reset, so the other databases must be empty too. */
-  async #isNothingSelected(): Promise<boolean> {
-    if (this.#probe.assumed() !== 0) return false;
-    const info = await this.#askServer(["info", "all"]);
-    return /^cmdstat_/m.test(info) && !/^(cmdstat_select|db[1-9]\d*):/m.test(info);
-  }
-
-  async #databasesOf(matches: (line: string) => boolean): Promise<(number | undefined)[]> {
-    return (await this.#askServer(["client", "list"])).split("\n").filter(matches).map(databaseIn);
-  }
-
-  async #askServer(command: Command): Promise<string> {
-    return this.#isProxy ? "" : await this.#textOf(this.#own.send(command));
-  }
-
-  /** Empty after an error reply. */
-  #textOf(reply: Promise<unknown>): Promise<string> {
-    return inTime(reply, this.#settings).then(String, (error: unknown) => {
-      if (replyCode(error) === undefined) throw error;
-      return "";
-    });
-  }
-
-  #refusal(state: string, advice: string): ConfigError {
-    const { address } = this.#probe;
-    return new ConfigError(
-      `Holdfast cannot determine the database of the client of ${address}, which ${state}. ${advice}`,
-    );
+  /** Ends before the connection attempt does, whose error could not name the cause. */
+  #inTime(reply: Promise<unknown>, silence?: string): Promise<unknown> {
+    const { clock, connectTimeoutMs } = this.#settings;
+    const timeoutMs = connectTimeoutMs / 2;
+    const timedOut = () => new RedisOutcomeUnknownError(silence ?? `no reply within ${timeoutMs} ms`);
+    return withTimeout(clock, timeoutMs, reply, timedOut);
   }
 }
 
-function databaseIn(clientInfo: string): number | undefined {
-  const database = / db=(\d+) /.exec(clientInfo)?.[1];
+function databaseIn(clientInfo: unknown): number | undefined {
+  const database = / db=(\d+) /.exec(String(clientInfo))?.[1];
   return database === undefined ? undefined : Number(database);
-}
-
-function inTime<T>(reply: Promise<T>, { clock, connectTimeoutMs }: SourceSettings): Promise<T> {
-  const timedOut = () => new RedisOutcomeUnknownError(`no reply within ${connectTimeoutMs} ms`);
-  return withTimeout(clock, connectTimeoutMs, reply, timedOut);
 }
