@@ -29,6 +29,10 @@ export class RedisReplyError extends Error {
 
 const DISK_ADVICE = " (the server cannot write to its disk, which is probably full)";
 
+/** For a rejected login. Neither driver records the password of an `auth()` call, so Holdfast's connections lack it. */
+export const RENEWAL_ADVICE =
+  "a client that renews its token with auth() must also set options.password, or use a credentialsProvider of node-redis";
+
 /** Redis 6.2 puts this before an error that happens inside a script, even before its code. */
 const SCRIPT_PREFIX = /^ERR Error running script \(call to \w+\): @user_script:\d+: (?:@user_script: \d+: -?)?/;
 /** Redis reports an ACL denial inside a script without the NOPERM code. */

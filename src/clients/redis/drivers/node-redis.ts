@@ -21,6 +21,7 @@ import type { Emitter } from "./error-guard.ts";
 import { requireNextTickInNode } from "./fake-timers.ts";
 import { type ApplicationClient, SelectedDatabase } from "./selected-database.ts";
 import { type ClientState, startupOf } from "./startup.ts";
+import { type CredentialsProvider, subscribedUntil } from "./streaming-credentials.ts";
 import { type ResettableSocket, resetSocket } from "../../../runtime/reset-socket.ts";
 
 export type Listener = (message: string, channel: string) => unknown;
@@ -66,7 +67,12 @@ export interface NodeRedisModule {
 /** Members that are kept out of the public types, because they differ between versions. */
 interface Details {
   readonly options?:
-    | { readonly socket?: object; readonly legacyMode?: boolean; readonly database?: number }
+    | {
+        readonly socket?: object;
+        readonly legacyMode?: boolean;
+        readonly database?: number;
+        readonly credentialsProvider?: CredentialsProvider;
+      }
     | undefined;
   readonly isReady?: boolean;
   readonly isPubSubActive?: boolean;
@@ -268,6 +274,7 @@ export class OwnConnection implements Connection {
   /** Version 4 has no other way to end a socket that is still connecting. */
   readonly #abort: AbortController | undefined;
   readonly #endListeners: ((error: Error) => void)[] = [];
+  readonly #ended = new AbortController();
   #socket: ResettableSocket | undefined;
   #unanswered = 0;
   #lastError: Error | undefined;
@@ -276,6 +283,7 @@ export class OwnConnection implements Connection {
   constructor(template: NodeRedisClient & Details, settings: SourceSettings, socket: object, options?: object) {
     this.#settings = settings;
     this.#abort = "destroy" in template ? undefined : new AbortController();
+    const credentialsProvider = subscribedUntil(this.#ended.signal, template.options?.credentialsProvider);
     this.#client = template.duplicate({
       socket: {
         ...template.options?.socket,
@@ -296,6 +304,7 @@ export class OwnConnection implements Connection {
       clientSideCache: undefined,
       emitInvalidate: undefined,
       readonly: false,
+      credentialsProvider,
       ...options,
     });
     this.#client.unref();
@@ -336,6 +345,7 @@ export class OwnConnection implements Connection {
   close(): void {
     this.#closed = true;
     this.#endListeners.length = 0;
+    this.#ended.abort();
     if (!this.#client.isOpen) return;
     if (this.#socket !== undefined && this.#unanswered > 0) resetSocket(this.#socket);
     if (this.#abort === undefined) this.#client.destroy?.();
@@ -358,6 +368,7 @@ export class OwnConnection implements Connection {
 
   #notifyIfEnded(): void {
     if (this.#client.isOpen) return;
+    this.#ended.abort();
     for (const listener of this.#endListeners.splice(0))
       listener(this.#lastError ?? new Error("the connection was closed"));
   }
