@@ -7,7 +7,7 @@ import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
 import { serializable } from "../runtime/json.ts";
 import { checkKnown } from "../config/known-options.ts";
 import { canonicalPaths, storedPaths } from "./http-path.ts";
-import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
+import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark/mark.ts";
 
 export const FENCING_HEADER = "fencing-token";
 

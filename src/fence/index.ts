@@ -3,9 +3,9 @@
  * the token with every write, and use exclusive locks.
  */
 export { StaleTokenError } from "../runtime/errors.ts";
-export { adapters, type SqlAdapter } from "./adapters/adapters.ts";
+export { adapters, type SqlAdapter } from "./libraries/index.ts";
 export { FENCING_HEADER, fencingHeaders, httpFence, type HttpFence, type HttpFenceOptions } from "./http.ts";
-export type { FenceOptions, Fencing, Mark } from "./mark.ts";
+export type { FenceOptions, Fencing, Mark } from "./mark/mark.ts";
 export { memoryFence, type MemoryFence, type MemoryFenceOptions } from "./memory.ts";
 export {
   redisFence,
@@ -14,7 +14,7 @@ export {
   type RedisFence,
   type RedisFenceOptions,
 } from "./redis.ts";
-export { sqlFence, type SqlFence, type SqlFenceOptions } from "./sql.ts";
+export { sqlFence, type SqlFence, type SqlFenceOptions } from "./sql/fence.ts";
 export type { SqlDialect, SqlQuery } from "./sql/statements.ts";
 export {
   fencedTransaction,
@@ -22,7 +22,7 @@ export {
   type TransactionBody,
   type TransactionEvent,
   type TransactionResult,
-} from "./transaction/fenced-transaction.ts";
+} from "./transaction/fenced-call.ts";
 export { lockForTransaction, type TransactionLockOptions } from "./transaction/lock.ts";
 export {
   zookeeperFence,

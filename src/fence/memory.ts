@@ -1,7 +1,7 @@
 /** A fence for data in this process. */
 import { StaleTokenError } from "../runtime/errors.ts";
 import { checkKnown } from "../config/known-options.ts";
-import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
+import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark/mark.ts";
 
 export interface MemoryFenceOptions extends FenceOptions {
   /** The resource name in error messages. Default: "memory". */

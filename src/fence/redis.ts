@@ -12,7 +12,7 @@ import {
   refuseUnlessAccepted,
 } from "../config/accept.ts";
 import { checkKnown } from "../config/known-options.ts";
-import { checkEpoch, type FenceOptions, type Fencing, type Mark, markOf } from "./mark.ts";
+import { checkEpoch, type FenceOptions, type Fencing, type Mark, markOf } from "./mark/mark.ts";
 import { findIndex, INDEX_ADVICE, type IndexOf } from "./redis/mark-index.ts";
 import { DETECTING, PLAIN, PROTECTED, type Variants } from "./redis/templates.ts";
 

@@ -13,7 +13,7 @@ import {
   isStale,
   type Mark,
   markOf,
-} from "./mark.ts";
+} from "./mark/mark.ts";
 
 export interface ZooKeeperFenceOptions extends FenceOptions {
   /** The parent znode of the marks, created if missing. Default: "/holdfast-fence". */

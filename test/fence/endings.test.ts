@@ -1,7 +1,7 @@
 /** Which statements begin or end a transaction. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isStandardControl, mysqlKindOf } from "../../src/fence/transaction/ending.ts";
+import { isStandardControl, mysqlKindOf } from "../../src/fence/transaction/scope/ending.ts";
 
 function assertKinds(kindOf, table) {
   for (const [expected, statements] of table)

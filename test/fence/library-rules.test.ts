@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { adapters } from "../../src/fence/index.ts";
-import { rangesAbove, rangesContaining } from "../../src/fence/mysql/stream-flag.ts";
-import { hookStreams } from "../../src/fence/mysql/streams.ts";
-import { confinedToSession } from "../../src/fence/adapters/postgres-js-session.ts";
+import { rangesAbove, rangesContaining } from "../../src/fence/sql/stream-flag.ts";
+import { hookStreams } from "../../src/fence/transaction/mysql/streams.ts";
+import { confinedToSession } from "../../src/fence/libraries/postgres-js/session.ts";
 import { hasAmbientTransaction, isOpen, isSavepoint } from "../../src/fence/transaction/ambient.ts";
-import { isAfterCommit, isConflict, isRefusal, withCommitNotice } from "../../src/fence/transaction/outcome.ts";
+import { isAfterCommit, isConflict, isRefusal, withCommitNotice } from "../../src/fence/transaction/scope/outcome.ts";
 import { observe, ScriptedCalls } from "../core/scripted-calls.ts";
 
 function assertSplits(predicate, accepted, rejected) {

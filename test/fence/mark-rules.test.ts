@@ -16,7 +16,7 @@ import {
   sqlFence,
   zookeeperFence,
 } from "../../src/fence/index.ts";
-import { isSame, isStale, markOf } from "../../src/fence/mark.ts";
+import { isSame, isStale, markOf } from "../../src/fence/mark/mark.ts";
 import { readMark } from "../../src/fence/sql/result.ts";
 import { stallTimeoutFor } from "../../src/fence/sql/row.ts";
 import { observe, ScriptedCalls } from "../core/scripted-calls.ts";

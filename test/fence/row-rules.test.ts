@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import { test } from "node:test";
-import { StreamFlag } from "../../src/fence/mysql/stream-flag.ts";
-import { hookStreams } from "../../src/fence/mysql/streams.ts";
+import { StreamFlag } from "../../src/fence/sql/stream-flag.ts";
+import { hookStreams } from "../../src/fence/transaction/mysql/streams.ts";
 import { FenceRow } from "../../src/fence/sql/row.ts";
 import { Statements } from "../../src/fence/sql/statements.ts";
-import { sqlFence, streamFlagOf } from "../../src/fence/sql.ts";
+import { sqlFence, streamFlagOf } from "../../src/fence/sql/fence.ts";
 import { observe, ScriptedCalls } from "../core/scripted-calls.ts";
 import { replaceSystemClock } from "./system-clock.ts";
 

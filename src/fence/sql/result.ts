@@ -1,6 +1,6 @@
 /** Reads a fence's row from the result of a driver or ORM. */
 import { ConfigError } from "../../runtime/errors.ts";
-import type { Mark } from "../mark.ts";
+import type { Mark } from "../mark/mark.ts";
 
 /** Returns undefined unless the result is exactly one well-formed row. */
 export function readMark(result: unknown): Mark | undefined {

@@ -4,8 +4,8 @@ import { describe } from "../../core/locks/options.ts";
 import { inByteOrder } from "../../core/locks/recipes/lock-set.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { checkResource } from "../mark.ts";
-import { checkFence, openRow, type SqlFence } from "../sql.ts";
+import { checkResource } from "../mark/mark.ts";
+import { checkFence, openRow, type SqlFence } from "../sql/fence.ts";
 import { MAX_TIMEOUT_MS } from "../sql/row.ts";
 import type { SqlQuery } from "../sql/statements.ts";
 

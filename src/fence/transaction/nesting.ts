@@ -1,6 +1,6 @@
 /** Refuses a fenced transaction inside another on the same database, because the two would commit separately. */
 import { ConfigError } from "../../runtime/errors.ts";
-import { ancestors, descendFrom, leave } from "../guards/ancestors.ts";
+import { ancestors, descendFrom, leave } from "./scope/ancestors.ts";
 
 /** The database of a fenced transaction. */
 export interface Database {

@@ -2,11 +2,11 @@
  * Has the server keep a callback within its transaction, for a library that no guard applies to. It sends only SQL.
  * internals/design/fence.md gives the reasons for each step.
  */
-import { endedByCallbackError } from "../guards/fate.ts";
-import type { TransactionAttempt } from "../guards/guarded-transaction.ts";
+import { endedByCallbackError } from "./scope/fate.ts";
+import type { TransactionAttempt } from "./guarded-transaction.ts";
 import { readId } from "../sql/result.ts";
 import type { FenceRow } from "../sql/row.ts";
-import { isAborted, isAfterCommit, isMissingSavepoint, isReadOnlyRefusal } from "./outcome.ts";
+import { isAborted, isAfterCommit, isMissingSavepoint, isReadOnlyRefusal } from "./scope/outcome.ts";
 
 const MAX_TERMINATIONS = 10;
 let nextId = 0;

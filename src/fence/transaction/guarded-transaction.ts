@@ -1,0 +1,142 @@
+/** Runs a library's transaction so that no statement of its callback takes effect outside it. */
+import { unlessAborted } from "../../runtime/abort.ts";
+import { nextTick } from "../../runtime/clock.ts";
+import { confinedToSession, runReturnedQueries } from "../libraries/postgres-js/session.ts";
+import type { Watching } from "./mysql/lane.ts";
+import { watchConnection } from "./mysql/watched-connection.ts";
+import { asCallbackOn, type Database } from "./nesting.ts";
+import { descendFrom, leave } from "./scope/ancestors.ts";
+import { guardDriver } from "../libraries/mysql2/guard.ts";
+import type { Fate } from "./scope/fate.ts";
+import { guardOrm, refuseBluebird } from "../libraries/knex.ts";
+import { guardPrisma } from "../libraries/prisma/guard.ts";
+import { guardPrisma8 } from "../libraries/prisma/guard-8.ts";
+import { type Guard, TransactionScope } from "./scope/scope.ts";
+
+export type Transaction<Tx> = (body: (tx: Tx) => Promise<unknown>) => PromiseLike<unknown>;
+
+/** The bodies that `guardedTransaction` has passed on. They need no second guard. */
+export const guardedBodies: WeakSet<object> = new WeakSet();
+
+/** Calls `transaction`. `body` uses `attempt.tx` for its own statements, and `attempt.run` for the application's. */
+export async function guardedTransaction<Tx>(
+  transaction: Transaction<Tx>,
+  body: (attempt: TransactionAttempt<Tx>) => Promise<unknown>,
+): Promise<void> {
+  const call = {};
+  const attempts: TransactionAttempt<Tx>[] = [];
+  let isImmediate = true;
+  function begin(tx: Tx): Promise<unknown> {
+    const attempt = new TransactionAttempt(tx, call, isImmediate);
+    attempts.push(attempt);
+    const running = attempt.watch(() => body(attempt));
+    // A `transaction` function that ignores this promise is reported by the call, and must not crash the process too.
+    running.catch(() => {});
+    return running;
+  }
+  const registering: Transaction<Tx> = (confined) => {
+    guardedBodies.add(confined);
+    return transaction(confined);
+  };
+  try {
+    const ending = descendFrom(call, () => confinedToSession(registering, begin));
+    isImmediate = false;
+    await ending;
+    // Knex resolves if the callback calls its `rollback`.
+    attempts.at(-1)?.fate.assertNotRolledBack();
+  } finally {
+    for (const attempt of attempts) attempt.end();
+    leave(call);
+  }
+}
+
+/** One transaction. A `transaction` function may make several, as after a serialization failure. */
+export class TransactionAttempt<Tx> {
+  readonly tx: Tx;
+  /** Whether `transaction` has passed `tx` synchronously. */
+  readonly isImmediate: boolean;
+  /** Whether the `transaction` call has settled. */
+  hasEnded = false;
+  readonly #scope: TransactionScope;
+  #database: Database | undefined;
+  #guard: Guard | undefined;
+  #watching: Watching | undefined;
+
+  constructor(tx: Tx, call: object, isImmediate: boolean) {
+    this.tx = tx;
+    this.isImmediate = isImmediate;
+    this.#scope = new TransactionScope(tx, call);
+  }
+
+  get fate(): Fate {
+    return this.#scope.fate;
+  }
+
+  /** Call it before `run`. Resolves to undefined for an unknown library. */
+  async installGuard(database?: Database): Promise<Guard | undefined> {
+    this.#database = database;
+    return (this.#guard = await guardOf(Object(this.tx) as object, this.#scope));
+  }
+
+  /** Runs `work`, and rejects if the transaction has been rolled back meanwhile. */
+  async watch(work: () => Promise<unknown>): Promise<unknown> {
+    refuseBluebird(Object(this.tx) as object);
+    this.#watching = await watchConnection(this.tx, this.fate);
+    try {
+      return await this.#reportingRollback(work);
+    } finally {
+      this.#watching?.stop();
+    }
+  }
+
+  /** Calls `callback` with a `tx` that refuses statements once the callback has settled or `signal` has aborted. */
+  async run(callback: (tx: Tx) => unknown, signal?: AbortSignal): Promise<unknown> {
+    const scope = this.#scope;
+    const guard = this.#guard;
+    const tx = (guard?.tx ?? this.tx) as Tx;
+    return await this.#reportingRollback(async () => {
+      try {
+        const work = async (): Promise<unknown> => await runReturnedQueries(tx, callback(tx));
+        const running = descendFrom(scope, () => asCallbackOn(this.#database, work));
+        const result = await unlessAborted(running, signal);
+        // A statement that the callback has started without awaiting it takes a few microtasks to reach the guard.
+        if (guard !== undefined) await new Promise<void>((resolve) => nextTick(resolve));
+        scope.close("returned");
+        await this.#drain();
+        return result;
+      } catch (error) {
+        scope.close("failed", error);
+        if (guard?.limitsRollback !== true) await this.#drain();
+        throw error;
+      } finally {
+        await guard?.finish?.();
+        // A `transaction` function that does not await its body can end before the guard exists.
+        if (this.hasEnded) this.end();
+      }
+    });
+  }
+
+  end(): void {
+    this.hasEnded = true;
+    if (this.#watching?.mayStillCommit() === true) this.fate.doubt = "final";
+    this.#watching?.stop();
+    this.#scope.close("ended");
+    this.#guard?.remove?.();
+    leave(this.#scope);
+  }
+
+  async #drain(): Promise<void> {
+    await this.#scope.drain();
+    await this.#watching?.drain();
+  }
+
+  async #reportingRollback(work: () => Promise<unknown>): Promise<unknown> {
+    const result = await work().catch((error: unknown) => Promise.reject(this.fate.explain(error)));
+    this.fate.assertNotRolledBack();
+    return result;
+  }
+}
+
+async function guardOf(tx: object, scope: TransactionScope): Promise<Guard | undefined> {
+  return guardDriver(tx, scope) ?? guardPrisma8(tx, scope) ?? (await guardOrm(tx, scope)) ?? guardPrisma(tx, scope);
+}
