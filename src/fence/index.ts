@@ -3,8 +3,10 @@
  * the token with every write, and use exclusive locks.
  */
 export { StaleTokenError } from "../runtime/errors.ts";
-export { adapters, type SqlAdapter } from "./libraries/index.ts";
+export type { SqlAdapter } from "./adapters/adapter.ts";
+export { fencedTransaction, type TransactionEvent } from "./fenced-transaction.ts";
 export { FENCING_HEADER, fencingHeaders, httpFence, type HttpFence, type HttpFenceOptions } from "./http.ts";
+export { adapters } from "./libraries/index.ts";
 export type { FenceOptions, Fencing, Mark } from "./mark/mark.ts";
 export { memoryFence, type MemoryFence, type MemoryFenceOptions } from "./memory.ts";
 export {
@@ -16,14 +18,8 @@ export {
 } from "./redis.ts";
 export { sqlFence, type SqlFence, type SqlFenceOptions } from "./sql/fence.ts";
 export type { SqlDialect, SqlQuery } from "./sql/statements.ts";
-export {
-  fencedTransaction,
-  type FencedTransactionOptions,
-  type TransactionBody,
-  type TransactionEvent,
-  type TransactionResult,
-} from "./transaction/fenced-call.ts";
 export { lockForTransaction, type TransactionLockOptions } from "./transaction/lock.ts";
+export type { FencedTransactionOptions, TransactionBody, TransactionResult } from "./transaction/options.ts";
 export {
   zookeeperFence,
   type ZooKeeperEntry,

@@ -5,8 +5,8 @@ import { EventEmitter } from "node:events";
 import { test } from "node:test";
 import { prismaLimits } from "../../src/fence/libraries/prisma/adapter.ts";
 import { adapters, fencedTransaction, lockForTransaction, sqlFence } from "../../src/fence/index.ts";
-import { confinedToSession, runReturnedQueries } from "../../src/fence/libraries/postgres-js/session.ts";
-import { libraries } from "../../src/fence/transaction/own-transaction.ts";
+import { LIBRARIES } from "../../src/fence/libraries/index.ts";
+import { adapterTraits } from "../../src/fence/transaction/own-transaction.ts";
 import { requestAll } from "../../src/fence/transaction/set.ts";
 import { LockLostError } from "../../src/runtime/errors.ts";
 import { replaceSystemClock } from "./system-clock.ts";
@@ -43,7 +43,7 @@ async function transact({
     log.push("commit");
     await commit?.();
   }
-  libraries.set(transaction, { client: transaction, isHookless });
+  adapterTraits.set(transaction, { client: transaction, isHookless });
   const parts = {
     enter: step("enter"),
     [Symbol.for("holdfast.openFenceRow")]: () => opened,
@@ -190,7 +190,7 @@ test("an isolation level reaches the server only if it is one of the four", asyn
   })) {
     const { transaction } = adapters[name](pool, { isolationLevel: "Serializable" });
     await transaction(() => {});
-    assert.deepEqual([sent.splice(0).join(), libraries.get(transaction).isHookless], [expected, true]);
+    assert.deepEqual([sent.splice(0).join(), adapterTraits.get(transaction).isHookless], [expected, true]);
     for (const isolationLevel of ["serializable; --", 1])
       assert.throws(() => adapters[name](pool, { isolationLevel }), /committed, read/);
   }
@@ -251,18 +251,15 @@ test("only a transaction of postgres.js runs returned queries, and only version 
     [callable({ savepoint() {} }), false, false],
     [members, false, false],
   ]) {
-    assert.deepEqual([runReturnedQueries(tx, []) instanceof Promise, runReturnedQueries(tx, 1)], [runsQueries, 1]);
-    await confinedToSession(
-      (body) => body(tx),
-      async (given) => {
-        assert.equal(given !== tx, isConfined);
-        if (isConfined)
-          assert.deepEqual(
-            [given({}), given(), await given.savepoint("name", String), await given.savepoint`${1}`],
-            [{}, undefined, ["name"], []],
-          );
-      },
-    );
+    assert.deepEqual([LIBRARIES.runResult(tx, []) instanceof Promise, LIBRARIES.runResult(tx, 1)], [runsQueries, 1]);
+    await LIBRARIES.confine((body) => body(tx))(async (given) => {
+      assert.equal(given !== tx, isConfined);
+      if (isConfined)
+        assert.deepEqual(
+          [given({}), given(), await given.savepoint("name", String), await given.savepoint`${1}`],
+          [{}, undefined, ["name"], []],
+        );
+    });
   }
 });
 

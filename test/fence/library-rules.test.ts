@@ -5,9 +5,8 @@ import { inspect } from "node:util";
 import { adapters } from "../../src/fence/index.ts";
 import { rangesAbove, rangesContaining } from "../../src/fence/sql/stream-flag.ts";
 import { hookStreams } from "../../src/fence/transaction/mysql/streams.ts";
-import { confinedToSession } from "../../src/fence/libraries/postgres-js/session.ts";
-import { hasAmbientTransaction, isOpen, isSavepoint } from "../../src/fence/transaction/ambient.ts";
-import { isAfterCommit, isConflict, isRefusal, withCommitNotice } from "../../src/fence/transaction/scope/outcome.ts";
+import { LIBRARIES } from "../../src/fence/libraries/index.ts";
+import { withCommitNotice } from "../../src/fence/transaction/scope/outcome.ts";
 import { observe, ScriptedCalls } from "../core/scripted-calls.ts";
 
 function assertSplits(predicate, accepted, rejected) {
@@ -36,9 +35,13 @@ test("only an error that proves a rollback counts as one", () => {
     ...codes("40003 08006 57P01 X40001 40001X X23505 23505X ECONNRESET"),
     ...messages("no TransactionWriteConflict", "TransactionWriteConflict?", "database is locked?"),
   ];
-  assertSplits(isConflict, conflicts, [...violations, ...unknown]);
-  assertSplits(isRefusal, [...conflicts, ...violations], unknown);
-  assertSplits(isAfterCommit, messages("COMMIT; - reset", "already committed"), [null, ...messages("before COMMIT")]);
+  const { errors } = LIBRARIES;
+  assertSplits((error) => errors.isConflict(error), conflicts, [...violations, ...unknown]);
+  assertSplits((error) => errors.isRefusal(error), [...conflicts, ...violations], unknown);
+  assertSplits((error) => errors.isAfterCommit(error), messages("COMMIT; - reset", "already committed"), [
+    null,
+    ...messages("before COMMIT"),
+  ]);
 });
 
 test("any thrown value receives the notice of a possible commit, once", () => {
@@ -52,6 +55,9 @@ test("any thrown value receives the notice of a possible commit, once", () => {
 });
 
 test("an open transaction and a savepoint are recognized", () => {
+  const [isOpen, isSavepoint, hasAmbientTransaction] = ["isOpen", "isSavepoint", "hasAmbientTransaction"].map(
+    (predicate) => (value) => LIBRARIES.test(predicate, value),
+  );
   const open = [
     { isCompleted: () => false },
     { sequelize: {} },
@@ -131,7 +137,11 @@ test("a MySQL stream is surrounded by its hooks only during the transaction", as
     const log = [];
     const send = (sql) => (log.push(sql), { stream() {}, once() {} });
     const connection = { addCommand() {}, query: send, execute: send };
-    const hook = () => hookStreams(transactionOf(connection), { before: () => ["before"], after: () => ["after"] });
+    const hook = async () =>
+      hookStreams(await LIBRARIES.mysqlConnectionOf(transactionOf(connection)), {
+        before: () => ["before"],
+        after: () => ["after"],
+      });
     const [unhookEarlier, unhook] = [await hook(), await hook()];
     unhookEarlier();
     connection.query("buffered", () => {});
@@ -180,7 +190,7 @@ test("postgres.js 3 sends nothing after its session has ended, because it would 
         commit = observe(body(wrap(version3(calls.method("send")))));
         return session.promise;
       }
-      const outcome = observe(confinedToSession(begin, calls.method("body")));
+      const outcome = observe(LIBRARIES.confine(begin)(calls.method("body")));
       const [body] = await calls.expect("body");
       const sql = body.args[0].session?.client ?? body.args[0];
       const early = observe(statement(sql));

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import { test } from "node:test";
+import { LIBRARIES } from "../../src/fence/libraries/index.ts";
 import { StreamFlag } from "../../src/fence/sql/stream-flag.ts";
 import { hookStreams } from "../../src/fence/transaction/mysql/streams.ts";
 import { FenceRow } from "../../src/fence/sql/row.ts";
@@ -26,6 +27,13 @@ function driver() {
   }
   const members = { addCommand() {}, execute: query, query };
   return { connection: Object.assign(new EventEmitter(), members), sent };
+}
+
+function sessionOf(tx) {
+  return {
+    hookStreams: async (hooks) => hookStreams(await LIBRARIES.mysqlConnectionOf(tx), hooks),
+    isConflict: (error) => LIBRARIES.errors.isConflict(error),
+  };
 }
 
 let sessions = 0;
@@ -152,7 +160,7 @@ test("only MySQL with a bound needs a heartbeat", async () => {
       await row.whileHeld(
         () => true,
         () => 1,
-        connection,
+        sessionOf(connection),
       ),
       1,
     );
@@ -167,7 +175,7 @@ test("heartbeats run one at a time while the lock is held, and end before the ti
     open().whileHeld(
       () => isHeld,
       () => work.promise,
-      "unknown library",
+      sessionOf("unknown library"),
       [{}],
     ),
   );
@@ -198,7 +206,7 @@ test("a flag and a longer idle timeout apply during a stream, but only while the
       open().whileHeld(
         () => isHeld,
         () => connection.query("stream"),
-        connection,
+        sessionOf(connection),
         [flag],
       ),
     );
@@ -216,7 +224,7 @@ test("a closed connection fails a stream once, unless it has ended", async () =>
     [DOWN, false, ""],
   ]) {
     const { connection, sent } = driver();
-    await hookStreams(connection, newHooks());
+    await sessionOf(connection).hookStreams(newHooks());
     const [command, events] = [connection.query("stream"), []];
     for (const name of ["error", "end"]) command.on(name, () => events.push(name));
     if (hasEnded) command.emit("end");
@@ -235,7 +243,7 @@ async function kysely() {
     },
   };
   const executor = { provideConnection: (use) => use(connection), compileQuery: () => ({ sql: "`name`" }) };
-  await hookStreams({ getExecutor: () => executor }, newHooks());
+  await sessionOf({ getExecutor: () => executor }).hookStreams(newHooks());
   return { calls, read: () => observe(Array.fromAsync(connection.streamQuery())) };
 }
 

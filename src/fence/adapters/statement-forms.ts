@@ -1,6 +1,5 @@
 /** Converts a statement of the fence to the forms that ORMs require. */
-
-type Values = (string | Buffer)[];
+import type { Values } from "./adapter.ts";
 
 const PLACEHOLDER = /\?|\$(\d+)/g;
 
@@ -17,10 +16,4 @@ export function asTemplate(text: string, values: Values): [TemplateStringsArray,
   const [positional, repeated] = asPositional(text, values);
   const strings = positional.split("?");
   return [Object.assign(strings, { raw: strings }), ...repeated];
-}
-
-/** What Kysely's `CompiledQuery.raw` returns. */
-export function asKyselyQuery(sql: string, parameters: Values): object {
-  const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
-  return { sql, parameters, query, queryId: { queryId: "holdfast" } };
 }

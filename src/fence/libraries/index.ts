@@ -1,38 +1,24 @@
-/** The `transaction` and `query` options of `fencedTransaction` for common libraries. No library is imported. */
-import { EventEmitter } from "node:events";
-import {
-  checkText,
-  DRIZZLE_OPTIONS,
-  KNEX_OPTIONS,
-  PRISMA_OPTIONS,
-  SEQUELIZE_OPTIONS,
-} from "../adapters/library-options.ts";
-import { checkKnown } from "../../config/known-options.ts";
-import { describe } from "../../core/locks/options.ts";
-import { ConfigError } from "../../runtime/errors.ts";
-import { releasingOnFailedBegin } from "./drizzle/pool-leak.ts";
-import { isPrisma8, prismaLimits, queryPrisma8, refuseUnboundedLeak, sharesConnection } from "./prisma/adapter.ts";
-import { callerScopeOn } from "../transaction/scope/scope.ts";
-import { libraries, type Library, ownTransaction } from "../transaction/own-transaction.ts";
-import { ignoreSessionErrors } from "./pg/session-errors.ts";
-import { reservingWrites, rollBack } from "./sqlite/writes.ts";
-import { asKyselyQuery, asPositional, asTemplate } from "../adapters/statement-forms.ts";
+/** The list of database libraries, and the public signatures of their adapters. No library is imported. */
+import type { SqlAdapter } from "../adapters/adapter.ts";
+import { Libraries } from "../transaction/library.ts";
+import { drizzle, drizzleAdapter } from "./drizzle/index.ts";
+import { knex, knexAdapter } from "./knex.ts";
+import { kysely, kyselyAdapter } from "./kysely/index.ts";
+import { mysql } from "./mysql.ts";
+import { mysql2, mysql2Adapter } from "./mysql2/index.ts";
+import { pg, pgAdapter } from "./pg/index.ts";
+import { pglite } from "./pglite.ts";
+import { postgresJs, postgresJsAdapter } from "./postgres-js/index.ts";
+import { prismaAdapter } from "./prisma/adapter.ts";
+import { prisma } from "./prisma/index.ts";
+import { sequelize, sequelizeAdapter } from "./sequelize.ts";
+import { sqlite, sqliteAdapter } from "./sqlite/index.ts";
+import { typeorm, typeormAdapter } from "./typeorm.ts";
 
 type Values = (string | Buffer)[];
 type Body<Tx> = (tx: Tx) => Promise<unknown>;
 /** `NoInfer` for TypeScript before 5.4. */
 type Uninferred<T> = [T][T extends unknown ? 0 : never];
-
-/** Spread it into the options of `fencedTransaction`. */
-export interface SqlAdapter<Tx> {
-  /**
-   * Runs `body` in a new transaction. Commits if it resolves, and otherwise rolls back. `tx` ends with it. The error has
-   * `mayHaveCommitted: true` if the outcome of the commit is unknown, or a stored procedure ended the transaction.
-   */
-  readonly transaction: <T>(body: (tx: Tx) => Promise<T>) => Promise<T>;
-  /** Runs a statement of the fence in `tx`. */
-  readonly query: (tx: Tx, sql: string, values: Values) => unknown;
-}
 
 // Unexported aliases, because a program's own declarations can spell out an alias but not an interface.
 type IsolationLevel = "read uncommitted" | "read committed" | "repeatable read" | "serializable";
@@ -56,10 +42,6 @@ type SqliteDatabase = {
   prepare(sql: string): { all(...values: Values): unknown };
 };
 
-type ConfiguredSequelize = {
-  options?: { dialect?: string; host?: string; storage?: string; dialectOptions?: { prependSearchPath?: boolean } };
-};
-
 type PrismaTransaction = {
   $queryRawUnsafe(sql: string, ...values: Values): unknown;
 };
@@ -73,9 +55,24 @@ type Prisma8Client<Tx, Options> = {
   transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown>;
 };
 
-const ISOLATION_LEVELS = ["read uncommitted", "read committed", "repeatable read", "serializable"];
-/** The end of the last transaction that was started on each SQLite connection. */
-const sqliteQueues = new WeakMap<object, Promise<unknown>>();
+/**
+ * The first library that recognizes an object handles it. ORMs precede drivers, and mysql2 precedes mysql, because the
+ * tests of the later ones are more general.
+ */
+export const LIBRARIES: Libraries = new Libraries([
+  drizzle,
+  kysely,
+  knex,
+  typeorm,
+  sequelize,
+  prisma,
+  pg,
+  mysql2,
+  mysql,
+  sqlite,
+  pglite,
+  postgresJs,
+]);
 
 /**
  * Adapters for drivers and ORMs. Each takes the pool or root object of its library, and throws `TypeError` for anything
@@ -99,15 +96,7 @@ export const adapters = {
     },
     options?: DriverOptions,
   ): SqlAdapter<Tx> {
-    check(pool, "totalCount", "a Pool of pg");
-    ignoreSessionErrors(pool);
-    const level = isolationLevelOf(options);
-    return pooled(
-      pool,
-      () => pool.connect(),
-      [level === undefined ? "BEGIN" : `BEGIN ISOLATION LEVEL ${level}`],
-      (client, isTransactionOpen) => client.release(isTransactionOpen),
-    );
+    return pgAdapter(LIBRARIES, pool, options);
   },
 
   /** A pool of mysql2/promise. */
@@ -117,15 +106,7 @@ export const adapters = {
     },
     options?: DriverOptions,
   ): SqlAdapter<Tx> {
-    check(pool, "pool", "a pool of mysql2/promise, or pool.promise()");
-    const level = isolationLevelOf(options);
-    return pooled(
-      pool,
-      () => pool.getConnection(),
-      level === undefined ? ["BEGIN"] : [`SET TRANSACTION ISOLATION LEVEL ${level}`, "BEGIN"],
-      (connection, isTransactionOpen) => (isTransactionOpen ? connection.destroy() : connection.release()),
-      queryMysql2,
-    );
+    return mysql2Adapter(LIBRARIES, pool, options);
   },
 
   /** The `sql` function of postgres.js. `mode` follows BEGIN, as in "isolation level serializable". */
@@ -133,13 +114,7 @@ export const adapters = {
     sql: { begin(mode: string, body: Body<Tx>): PromiseLike<unknown> },
     mode = "",
   ): SqlAdapter<Tx> {
-    check(sql, "begin", "the sql function of postgres.js");
-    checkText(mode, "isolation level serializable");
-    return hooklessAdapter<Tx>({
-      client: sql,
-      begin: (body) => sql.begin(mode, body),
-      query: (tx, text, values) => tx.unsafe(text, values),
-    });
+    return postgresJsAdapter(LIBRARIES, sql, mode);
   },
 
   /**
@@ -147,27 +122,7 @@ export const adapters = {
    * the database from outside its callback throws `ConfigError`.
    */
   sqlite<Tx extends SqliteDatabase>(database: Tx): SqlAdapter<Tx> {
-    if (typeof database?.prepare !== "function") throw new TypeError("the adapter requires a SQLite database");
-    const execute = async (sql: string): Promise<unknown> =>
-      sql === "ROLLBACK" ? rollBack(database) : database.exec(sql);
-    const begin = async (body: Body<Tx>): Promise<unknown> => {
-      // A transaction that a callback starts would have to wait for that callback's own.
-      if (callerScopeOn(database)?.isOpen === true)
-        throw new ConfigError("SQLite transactions cannot be nested. Pass all names to one call.");
-      const run = (): Promise<void> =>
-        reservingWrites(database, async () => {
-          await execute("BEGIN IMMEDIATE");
-          await commitOrRollBack(execute, () => body(database));
-        });
-      const turn = (sqliteQueues.get(database) ?? Promise.resolve()).then(run, run);
-      sqliteQueues.set(database, turn);
-      return await turn;
-    };
-    return hooklessAdapter<Tx>({
-      client: database,
-      begin,
-      query: (tx, text, values) => tx.prepare(text).all(...values),
-    });
+    return sqliteAdapter(LIBRARIES, database);
   },
 
   /**
@@ -178,20 +133,7 @@ export const adapters = {
     db: { transaction(): KyselyBuilder<Tx, Level> },
     options: { pool: object | undefined; isolationLevel?: Uninferred<Level> | undefined },
   ): SqlAdapter<Tx> {
-    check(db, "executeQuery", "a Kysely instance of version 0.24 or later");
-    if (!("pool" in Object(options)))
-      throw new TypeError("the Kysely adapter requires the dialect's pool: kysely(db, { pool })");
-    checkKnown(options, ["isolationLevel", "pool"]);
-    const { pool, isolationLevel: level } = options;
-    ignoreSessionErrors(pool);
-    return hooklessAdapter<Tx>({
-      client: db,
-      canEndSession: pool instanceof EventEmitter,
-      begin: (body) =>
-        (level === undefined ? db.transaction() : db.transaction().setIsolationLevel(level)).execute(body),
-      query: (tx, text, values) => tx.executeQuery(asKyselyQuery(text, values) as never),
-      hasServer: pool instanceof EventEmitter,
-    });
+    return kyselyAdapter(LIBRARIES, db, options);
   },
 
   /**
@@ -203,20 +145,7 @@ export const adapters = {
     sql: (strings: TemplateStringsArray, ...values: Values) => Sql,
     options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
-    check(db, "execute", "a Drizzle database for PostgreSQL or MySQL");
-    if (typeof sql !== "function") throw new TypeError("the Drizzle adapter requires the sql tag: drizzle(db, sql)");
-    checkKnown(options as object | undefined, DRIZZLE_OPTIONS);
-    const client = Object(db.$client) as object;
-    const isPgClient = "processID" in client;
-    const isMysqlConnection = "beginTransaction" in client;
-    if (isPgClient || isMysqlConnection) throw sharedSessionError("Drizzle");
-    ignoreSessionErrors(client);
-    return hooklessAdapter<Tx>({
-      client: db,
-      canEndSession: client instanceof EventEmitter,
-      begin: releasingOnFailedBegin<Tx>(client, (body) => db.transaction(body, options)),
-      query: (tx, text, values) => tx.execute(sql(...asTemplate(text, values))),
-    });
+    return drizzleAdapter(LIBRARIES, db, sql, options);
   },
 
   /** An instance of Knex 0.20.11 or later. */
@@ -224,14 +153,7 @@ export const adapters = {
     db: { transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown> },
     options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
-    check(db, "raw", "a Knex instance");
-    checkKnown(options as object | undefined, KNEX_OPTIONS);
-    return hooklessAdapter<Tx>({
-      client: db,
-      canEndSession: true,
-      begin: (body) => db.transaction(body, options),
-      query: (tx, text, values) => tx.raw(...asPositional(text, values)),
-    });
+    return knexAdapter(LIBRARIES, db, options);
   },
 
   /** A `DataSource` of TypeORM. The callback receives an `EntityManager`. */
@@ -243,15 +165,7 @@ export const adapters = {
     },
     level?: Uninferred<Level>,
   ): SqlAdapter<Tx> {
-    check(db, "manager", "a DataSource of TypeORM");
-    checkText(level, "SERIALIZABLE");
-    if (/sqlite|sqljs/.test(db.options?.type ?? "")) throw sharedSessionError("TypeORM");
-    return adapter<Tx>({
-      client: db,
-      canEndSession: true,
-      begin: (body) => (level === undefined ? db.transaction(body) : db.transaction(level, body)),
-      query: (tx, text, values) => tx.query(text, values),
-    });
+    return typeormAdapter(LIBRARIES, db, level);
   },
 
   /** An instance of Sequelize 6 or later. */
@@ -263,36 +177,14 @@ export const adapters = {
     },
     options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
-    check(db, "getQueryInterface", "a Sequelize instance");
-    checkKnown(options as object | undefined, SEQUELIZE_OPTIONS);
-    const { dialect, host, storage = host || ":memory:", dialectOptions } = (db as ConfiguredSequelize).options ?? {};
-    if (dialect === "sqlite" && storage === ":memory:") throw sharedSessionError("Sequelize");
-    return adapter<Tx>({
-      client: db,
-      canEndSession: true,
-      begin: (body) => db.transaction({ ...options } as Options, body),
-      query(transaction, text, bind) {
-        // These override the instance's `query` options, which change the form of the result.
-        const raw = { transaction, type: "RAW", nest: false, plain: false };
-        // PostgreSQL accepts no parameters after the SET that Sequelize prepends.
-        if (dialectOptions?.prependSearchPath && bind.length > 0) {
-          const [sql, replacements] = asPositional(text, bind);
-          return db.query(sql, { ...raw, replacements });
-        }
-        let count = 0;
-        return db.query(
-          text.replaceAll("?", () => `$${++count}`),
-          { ...raw, bind },
-        );
-      },
-    });
+    return sequelizeAdapter<Tx, Options>(LIBRARIES, db, options);
   },
 
   /**
    * A client of Prisma 6 or 7, or of Prisma 8 for PostgreSQL. The client's `transactionOptions` apply. In place of the
    * defaults of versions 6 and 7, `maxWait` is 60,000 and `timeout` is 120,000 milliseconds.
    */
-  prisma: prisma as {
+  prisma: ((db: object, options?: object) => prismaAdapter(LIBRARIES, db, options)) as {
     <Tx extends PrismaTransaction, Options>(
       db: PrismaClient<Tx, Options>,
       options?: Uninferred<Options>,
@@ -303,111 +195,3 @@ export const adapters = {
     ): SqlAdapter<Tx>;
   },
 };
-
-function prisma(db: object, options?: object): SqlAdapter<PrismaTransaction> {
-  checkKnown(options, PRISMA_OPTIONS);
-  if (isPrisma8(db)) {
-    return adapter<PrismaTransaction>({
-      client: db,
-      begin: (body) => (db as Prisma8Client<never, object>).transaction(body, options),
-      query: queryPrisma8,
-    });
-  }
-  check(db, "$disconnect", "a Prisma client of version 6 or 7, or of version 8 for PostgreSQL");
-  if (sharesConnection(db)) throw sharedSessionError("Prisma");
-  refuseUnboundedLeak(db);
-  const limits = prismaLimits(db);
-  return adapter<PrismaTransaction>({
-    client: db,
-    begin: (body) => (db as PrismaClient<never, object>).$transaction(body, { ...limits, ...options }),
-    query: (tx, text, values) => tx.$queryRawUnsafe(text, ...values),
-  });
-}
-
-/** A `queryFormat` replaces the driver's handling of `?`. */
-function queryMysql2(tx: Queryable, text: string, values: Values): unknown {
-  const connection = tx as Queryable & { config?: { queryFormat?: unknown }; escape(value: unknown): string };
-  if (connection.config?.queryFormat === undefined || values.length === 0) return tx.query(text, values);
-  const remaining = [...values];
-  return tx.query(text.replaceAll("?", () => connection.escape(remaining.shift())));
-}
-
-/** The result becomes part of a statement. */
-function isolationLevelOf(options: DriverOptions | undefined): string | undefined {
-  checkKnown(options ?? null, ["isolationLevel"]);
-  const level: unknown = options?.isolationLevel;
-  if (level === undefined) return undefined;
-  if (typeof level === "string" && ISOLATION_LEVELS.includes(level.toLowerCase())) return level.toUpperCase();
-  throw new ConfigError(`isolationLevel must be one of ${ISOLATION_LEVELS.join(", ")}; received ${describe(level)}`);
-}
-
-/**
- * On a transaction object, libraries would create a savepoint, and the lock would be released before the real commit.
- */
-function check(given: unknown, member: string, expected: string): void {
-  const db = Object(given) as Record<string, unknown>;
-  const isKnexOrKyselyTransaction = db["isTransaction"] === true;
-  const isPostgresJsTransaction = "savepoint" in db;
-  const isDrizzleTransaction = "nestedIndex" in db;
-  const isTransaction = isKnexOrKyselyTransaction || isPostgresJsTransaction || isDrizzleTransaction;
-  // The transactions of the other libraries lack `member`.
-  if (isTransaction || db[member] === undefined)
-    throw new TypeError(`the adapter requires ${expected}${isTransaction ? "; received a transaction" : ""}`);
-}
-
-function sharedSessionError(library: string): TypeError {
-  return new TypeError(
-    `the ${library} adapter requires a pool; received a single connection, on which a transaction ` +
-      "would commit and roll back the changes of other requests",
-  );
-}
-
-function adapter<Tx>(library: Library<Tx>): SqlAdapter<Tx> {
-  const transaction: SqlAdapter<Tx>["transaction"] = (body) => ownTransaction(library, body);
-  libraries.set(transaction, library);
-  return { transaction, query: library.query };
-}
-
-/** For a library that has no commit hooks. */
-function hooklessAdapter<Tx>(library: Library<Tx>): SqlAdapter<Tx> {
-  return adapter({ ...library, isHookless: true });
-}
-
-function pooled<Tx extends Queryable>(
-  client: object,
-  connect: () => Promise<Tx>,
-  begin: readonly string[],
-  release: (tx: Tx, isTransactionOpen: boolean) => void,
-  query: SqlAdapter<Tx>["query"] = (tx, text, values) => tx.query(text, values),
-): SqlAdapter<Tx> {
-  const transaction = async (body: Body<Tx>): Promise<void> => {
-    const tx = await connect();
-    let isTransactionOpen = true;
-    const end = async (sql: string): Promise<void> => {
-      await tx.query(sql);
-      isTransactionOpen = false;
-    };
-    try {
-      for (const sql of begin) await tx.query(sql);
-      await commitOrRollBack(end, () => body(tx));
-    } finally {
-      // Only a connection whose transaction has ended may return to the pool.
-      release(tx, isTransactionOpen);
-    }
-  };
-  return hooklessAdapter<Tx>({ client, canEndSession: true, begin: transaction, query });
-}
-
-async function commitOrRollBack(
-  execute: (sql: string) => Promise<unknown>,
-  work: () => Promise<unknown>,
-): Promise<void> {
-  try {
-    await work();
-    await execute("COMMIT");
-  } catch (error) {
-    // The first error says more than that of a connection that it has ended.
-    await execute("ROLLBACK").catch(() => {});
-    throw error;
-  }
-}

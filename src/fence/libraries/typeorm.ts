@@ -1,13 +1,25 @@
-/**
- * TypeORM accepts statements until the response to its COMMIT or ROLLBACK arrives. Subscribers identify a transaction
- * by its query runner, so the callback cannot receive a view.
- */
+/** TypeORM. */
+import {
+  type Body,
+  checkClient,
+  checkText,
+  createAdapter,
+  type Queryable,
+  sharedSessionError,
+  type SqlAdapter,
+} from "../adapters/adapter.ts";
+import type { Libraries, Library } from "../transaction/library.ts";
 import type { Watching } from "../transaction/mysql/lane.ts";
-import { watchConnection } from "../transaction/mysql/watched-connection.ts";
 import { callingEach, intercept, type Interceptor } from "../transaction/scope/intercept.ts";
 import type { Guard, TransactionScope } from "../transaction/scope/scope.ts";
+import { watchConnection } from "../transaction/watched-connection.ts";
 
-export interface QueryRunner {
+interface EntityManager {
+  readonly queryRunner?: QueryRunner;
+}
+
+interface QueryRunner {
+  readonly databaseConnection: unknown;
   transactionDepth: number;
   isTransactionActive: boolean;
   query(sql: string): Promise<unknown>;
@@ -15,7 +27,55 @@ export interface QueryRunner {
 
 const OTHER_METHODS = ["startTransaction", "commitTransaction", "rollbackTransaction"];
 
-export function guardTypeorm(tx: object, runner: QueryRunner, scope: TransactionScope, hasServer: boolean): Guard {
+export const typeorm: Library = {
+  errors: { causeKey: "driverError" },
+  // typeorm-transactional makes this the manager of the ambient transaction.
+  hasAmbientTransaction: ({ manager }: { manager?: EntityManager }) => isOpen(manager ?? {}),
+  guard(tx: EntityManager, scope, libraries) {
+    const runner = Object(tx.queryRunner) as QueryRunner;
+    const isTypeorm = "databaseConnection" in runner && "transactionDepth" in runner;
+    return isTypeorm ? guardTypeorm(tx, runner, scope, libraries) : undefined;
+  },
+  isOpen,
+  isSavepoint: (tx: EntityManager) => (tx.queryRunner?.transactionDepth ?? 0) > 1,
+  connectionOf: (tx: EntityManager) => tx.queryRunner?.databaseConnection,
+};
+
+function isOpen(tx: EntityManager): boolean {
+  return tx.queryRunner?.isTransactionActive === true;
+}
+
+export function typeormAdapter<Tx extends Queryable, Level>(
+  libraries: Libraries,
+  db: {
+    transaction(body: Body<Tx>): PromiseLike<unknown>;
+    transaction(level: Level, body: Body<Tx>): PromiseLike<unknown>;
+    readonly options?: { readonly type: string };
+  },
+  level?: Level,
+): SqlAdapter<Tx> {
+  checkClient(libraries, db, "manager", "a DataSource of TypeORM");
+  checkText(level, "SERIALIZABLE");
+  if (/sqlite|sqljs/.test(db.options?.type ?? "")) throw sharedSessionError("TypeORM");
+  return createAdapter<Tx>(libraries, {
+    client: db,
+    canEndSession: true,
+    begin: (body) => (level === undefined ? db.transaction(body) : db.transaction(level, body)),
+    query: (tx, text, values) => tx.query(text, values),
+  });
+}
+
+/**
+ * TypeORM accepts statements until the response to its COMMIT or ROLLBACK arrives. Subscribers identify a transaction
+ * by its query runner, so the callback cannot receive a view.
+ */
+async function guardTypeorm(
+  tx: object,
+  runner: QueryRunner,
+  scope: TransactionScope,
+  libraries: Libraries,
+): Promise<Guard> {
+  const hasServer = await libraries.isOnServer(tx);
   const depth = runner.transactionDepth;
   const guard: Interceptor = async (proceed) => {
     if (!scope.isCalledByOwner()) scope.assertOpen();
@@ -25,7 +85,7 @@ export function guardTypeorm(tx: object, runner: QueryRunner, scope: Transaction
   const removers = [
     intercept(runner, "query", (proceed, [sql]) => scope.admitShared(sql, proceed)),
     ...skipRollbackOfUnsetSavepoint(runner, scope),
-    ...(hasServer ? checkAfterSubscribers(tx, runner, scope) : []),
+    ...(hasServer ? checkAfterSubscribers(tx, runner, scope, libraries) : []),
     intercept(runner, "stream", async (proceed, [sql]) => scope.streams.add(await scope.admitShared(sql, proceed))),
     intercept(tx, "transaction", (proceed) => scope.nest(proceed)),
     ...OTHER_METHODS.map((method) => intercept(runner, method, guard)),
@@ -63,11 +123,16 @@ function skipRollbackOfUnsetSavepoint(runner: QueryRunner, scope: TransactionSco
  * A subscriber's `beforeTransactionCommit` runs after the last check. If it ignores an error that has ended the
  * transaction, the COMMIT would succeed without committing anything.
  */
-function checkAfterSubscribers(tx: object, runner: QueryRunner, scope: TransactionScope): (() => void)[] {
+function checkAfterSubscribers(
+  tx: object,
+  runner: QueryRunner,
+  scope: TransactionScope,
+  libraries: Libraries,
+): (() => void)[] {
   let committing: { readonly watching: Watching | undefined; hasStatements: boolean } | undefined;
   const commit: Interceptor = async (proceed) => {
     if (scope.isOpen || committing !== undefined) return await proceed();
-    const watching = await watchConnection(tx, scope.fate);
+    const watching = await watchConnection(libraries, tx, scope.fate);
     committing = { watching, hasStatements: false };
     try {
       return await proceed();

@@ -24,12 +24,12 @@ export function readText(result: unknown): string | undefined {
 function readColumn(result: unknown, name: string, index: number): unknown {
   const outer: unknown = Array.isArray(result) ? result : (result as { rows?: unknown } | null | undefined)?.rows;
   if (!Array.isArray(outer)) return undefined;
-  // A `postProcessResponse` of Knex that renames keys can turn the inner array into an object.
+  // An ORM's hook that renames keys can turn the inner array into an object.
   const rows: unknown[] = outer.length === 2 ? Object.values(Object(outer[0]) as object) : outer;
   const [row] = rows;
   if (rows.length !== 1 || typeof row !== "object" || row === null) return undefined;
   if (Array.isArray(row)) return row[index];
-  // Drivers can change the case of names. mysql2's `nestTables` adds a prefix, or nests the row under an empty name.
+  // Drivers can change the case of names, add the table as a prefix, or nest the row under an empty name.
   const columns = Object.entries(Object("" in row ? row[""] : row) as Record<string, unknown>);
   return columns.find(([key]) => key === String(index) || key.toLowerCase().endsWith(name))?.[1];
 }

@@ -7,13 +7,11 @@ import { MAX_NAME_BYTES } from "../../core/contract/name.ts";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { ConfigError, HoldfastError, printable } from "../../runtime/errors.ts";
 import { type Fencing, isSame, type Mark, NO_MARK } from "../mark/mark.ts";
-import type { StreamFlag } from "./stream-flag.ts";
-import { releasesEarly } from "../transaction/mysql/connection.ts";
-import { hookStreams, type StreamHooks } from "../transaction/mysql/streams.ts";
+import type { HeldSession, StreamHooks } from "./held-session.ts";
 import { readId, readMark, unreadableRowError } from "./result.ts";
 import { type LimitTo, withSessionTimeout } from "./session-timeout.ts";
 import type { Arguments, SqlQuery, Statements } from "./statements.ts";
-import { isConflict } from "../transaction/scope/outcome.ts";
+import type { StreamFlag } from "./stream-flag.ts";
 
 const LEASE_MS = Symbol.for("holdfast.leaseMs");
 const MIN_STALL_MS = 1_000;
@@ -182,19 +180,19 @@ export class FenceRow {
 
   /**
    * A waiter on MySQL cannot find the session that blocks it. During `work`, the server therefore closes this session
-   * when it is idle, and a heartbeat prevents that while `isHeld` returns true. During a stream of `tx`, `flags`
+   * when it is idle, and a heartbeat prevents that while `isHeld` returns true. During a stream of `session`, `flags`
    * and a longer timeout replace the heartbeat.
    */
   async whileHeld<T>(
     isHeld: () => boolean,
     work: () => Promise<T>,
-    tx?: unknown,
+    session: HeldSession,
     flags: readonly StreamFlag[] = [],
   ): Promise<T> {
     if (this.#statements.dialect !== "mysql" || this.#stallMs === Infinity) return await work();
     return await withSessionTimeout(this.run.bind(this), "idle", this.#stallMs, async (limitTo) => {
-      const hooks = this.#streamHooks(tx, isHeld, flags, limitTo);
-      const unhook = await hookStreams(tx, hooks);
+      const hooks = this.#streamHooks(session, isHeld, flags, limitTo);
+      const unhook = await session.hookStreams(hooks);
       let inFlight: Promise<void> | undefined;
       const beat = async (): Promise<unknown> => await this.run("heartbeat");
       const settle = (): void => (inFlight = undefined);
@@ -211,7 +209,7 @@ export class FenceRow {
         for (const flag of unhook === undefined ? [] : flags) {
           await flag.endStalledStream(this.#query, this.#stallMs).catch((error: unknown) => {
             // Without named locks or the permission to end the session, the wait for the row reports the stall.
-            if (isConflict(error)) throw error;
+            if (session.isConflict(error)) throw error;
           });
         }
         return await work();
@@ -223,7 +221,12 @@ export class FenceRow {
     });
   }
 
-  #streamHooks(tx: unknown, isHeld: () => boolean, flags: readonly StreamFlag[], limitTo: LimitTo): StreamHooks {
+  #streamHooks(
+    session: HeldSession,
+    isHeld: () => boolean,
+    flags: readonly StreamFlag[],
+    limitTo: LimitTo,
+  ): StreamHooks {
     const limit = (timeoutMs: number): string => this.#statements.format("set-idle-timeout", limitTo(timeoutMs));
     const streamMs = Math.max(STREAM_STALLS * this.#stallMs, MIN_STREAM_STALL_MS);
     return {
@@ -231,7 +234,7 @@ export class FenceRow {
       before: () => (isHeld() ? [...flags.map((flag) => flag.setStatement), limit(streamMs)] : []),
       after: () => [limit(this.#stallMs), ...flags.map((flag) => flag.clearStatement)],
       heartbeat: this.#statements.format("heartbeat", {}),
-      beforeRelease: releasesEarly(tx) ? limit(Infinity) : undefined,
+      beforeRelease: session.releasesEarly ? limit(Infinity) : undefined,
     };
   }
 

@@ -81,7 +81,7 @@ export class Statements {
 function prepare(text: string, isNumbered: boolean): Statement {
   const names: string[] = [];
   const sql = text
-    // Sequelize rewrites dollar quotes.
+    // An ORM may rewrite dollar quotes.
     .replace(/\$\$(.*)\$\$/s, (_, body: string) => `'${body.replaceAll("'", "''")}'`)
     .replaceAll(/:(name|counter|epoch|token)\b/g, (_, name: string) => {
       if (!isNumbered || !names.includes(name)) names.push(name);

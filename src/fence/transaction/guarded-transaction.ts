@@ -1,25 +1,20 @@
 /** Runs a library's transaction so that no statement of its callback takes effect outside it. */
 import { unlessAborted } from "../../runtime/abort.ts";
 import { nextTick } from "../../runtime/clock.ts";
-import { confinedToSession, runReturnedQueries } from "../libraries/postgres-js/session.ts";
+import type { Libraries, Transaction } from "./library.ts";
 import type { Watching } from "./mysql/lane.ts";
-import { watchConnection } from "./mysql/watched-connection.ts";
 import { asCallbackOn, type Database } from "./nesting.ts";
 import { descendFrom, leave } from "./scope/ancestors.ts";
-import { guardDriver } from "../libraries/mysql2/guard.ts";
 import type { Fate } from "./scope/fate.ts";
-import { guardOrm, refuseBluebird } from "../libraries/knex.ts";
-import { guardPrisma } from "../libraries/prisma/guard.ts";
-import { guardPrisma8 } from "../libraries/prisma/guard-8.ts";
 import { type Guard, TransactionScope } from "./scope/scope.ts";
-
-export type Transaction<Tx> = (body: (tx: Tx) => Promise<unknown>) => PromiseLike<unknown>;
+import { watchConnection } from "./watched-connection.ts";
 
 /** The bodies that `guardedTransaction` has passed on. They need no second guard. */
 export const guardedBodies: WeakSet<object> = new WeakSet();
 
 /** Calls `transaction`. `body` uses `attempt.tx` for its own statements, and `attempt.run` for the application's. */
 export async function guardedTransaction<Tx>(
+  libraries: Libraries,
   transaction: Transaction<Tx>,
   body: (attempt: TransactionAttempt<Tx>) => Promise<unknown>,
 ): Promise<void> {
@@ -27,7 +22,7 @@ export async function guardedTransaction<Tx>(
   const attempts: TransactionAttempt<Tx>[] = [];
   let isImmediate = true;
   function begin(tx: Tx): Promise<unknown> {
-    const attempt = new TransactionAttempt(tx, call, isImmediate);
+    const attempt = new TransactionAttempt(libraries, tx, call, isImmediate);
     attempts.push(attempt);
     const running = attempt.watch(() => body(attempt));
     // A `transaction` function that ignores this promise is reported by the call, and must not crash the process too.
@@ -39,10 +34,10 @@ export async function guardedTransaction<Tx>(
     return transaction(confined);
   };
   try {
-    const ending = descendFrom(call, () => confinedToSession(registering, begin));
+    const ending = descendFrom(call, () => libraries.confine(registering)(begin));
     isImmediate = false;
     await ending;
-    // Knex resolves if the callback calls its `rollback`.
+    // A library may resolve if the callback calls its `rollback`.
     attempts.at(-1)?.fate.assertNotRolledBack();
   } finally {
     for (const attempt of attempts) attempt.end();
@@ -52,6 +47,7 @@ export async function guardedTransaction<Tx>(
 
 /** One transaction. A `transaction` function may make several, as after a serialization failure. */
 export class TransactionAttempt<Tx> {
+  readonly libraries: Libraries;
   readonly tx: Tx;
   /** Whether `transaction` has passed `tx` synchronously. */
   readonly isImmediate: boolean;
@@ -62,10 +58,11 @@ export class TransactionAttempt<Tx> {
   #guard: Guard | undefined;
   #watching: Watching | undefined;
 
-  constructor(tx: Tx, call: object, isImmediate: boolean) {
+  constructor(libraries: Libraries, tx: Tx, call: object, isImmediate: boolean) {
+    this.libraries = libraries;
     this.tx = tx;
     this.isImmediate = isImmediate;
-    this.#scope = new TransactionScope(tx, call);
+    this.#scope = new TransactionScope(tx, call, libraries);
   }
 
   get fate(): Fate {
@@ -75,13 +72,13 @@ export class TransactionAttempt<Tx> {
   /** Call it before `run`. Resolves to undefined for an unknown library. */
   async installGuard(database?: Database): Promise<Guard | undefined> {
     this.#database = database;
-    return (this.#guard = await guardOf(Object(this.tx) as object, this.#scope));
+    return (this.#guard = await this.libraries.guard(this.tx, this.#scope));
   }
 
   /** Runs `work`, and rejects if the transaction has been rolled back meanwhile. */
   async watch(work: () => Promise<unknown>): Promise<unknown> {
-    refuseBluebird(Object(this.tx) as object);
-    this.#watching = await watchConnection(this.tx, this.fate);
+    this.libraries.refuseUnsupported(this.tx);
+    this.#watching = await watchConnection(this.libraries, this.tx, this.fate);
     try {
       return await this.#reportingRollback(work);
     } finally {
@@ -96,7 +93,7 @@ export class TransactionAttempt<Tx> {
     const tx = (guard?.tx ?? this.tx) as Tx;
     return await this.#reportingRollback(async () => {
       try {
-        const work = async (): Promise<unknown> => await runReturnedQueries(tx, callback(tx));
+        const work = async (): Promise<unknown> => await this.libraries.runResult(tx, callback(tx));
         const running = descendFrom(scope, () => asCallbackOn(this.#database, work));
         const result = await unlessAborted(running, signal);
         // A statement that the callback has started without awaiting it takes a few microtasks to reach the guard.
@@ -135,8 +132,4 @@ export class TransactionAttempt<Tx> {
     this.fate.assertNotRolledBack();
     return result;
   }
-}
-
-async function guardOf(tx: object, scope: TransactionScope): Promise<Guard | undefined> {
-  return guardDriver(tx, scope) ?? guardPrisma8(tx, scope) ?? (await guardOrm(tx, scope)) ?? guardPrisma(tx, scope);
 }

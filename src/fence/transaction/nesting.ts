@@ -38,3 +38,11 @@ export function refuseNesting(enclosing: readonly Database[], { client, id }: Da
       "rolls back. Pass all names to one call, or set independent: true if the inner one must commit on its own.",
   );
 }
+
+export function ambientTransactionError(): ConfigError {
+  return new ConfigError(
+    "fencedTransaction cannot run inside another transaction or as its savepoint, because the lock would be released " +
+      "before that transaction commits. Call it outside, or use lockForTransaction inside. With an adapter, " +
+      "independent: true begins a separate transaction.",
+  );
+}

@@ -2,11 +2,11 @@
  * Has the server keep a callback within its transaction, for a library that no guard applies to. It sends only SQL.
  * internals/design/fence.md gives the reasons for each step.
  */
-import { endedByCallbackError } from "./scope/fate.ts";
-import type { TransactionAttempt } from "./guarded-transaction.ts";
 import { readId } from "../sql/result.ts";
 import type { FenceRow } from "../sql/row.ts";
-import { isAborted, isAfterCommit, isMissingSavepoint, isReadOnlyRefusal } from "./scope/outcome.ts";
+import type { TransactionAttempt } from "./guarded-transaction.ts";
+import { endedByCallbackError } from "./scope/fate.ts";
+import type { ErrorReader } from "./scope/outcome.ts";
 
 const MAX_TERMINATIONS = 10;
 let nextId = 0;
@@ -14,6 +14,7 @@ let nextId = 0;
 export class Seal {
   readonly #attempt: TransactionAttempt<unknown>;
   readonly #row: FenceRow;
+  readonly #errors: ErrorReader;
   readonly #canEndSession: boolean;
   #id = nextId++;
   /** The statements that restore the settings of a MySQL session. */
@@ -27,6 +28,7 @@ export class Seal {
   constructor(attempt: TransactionAttempt<unknown>, row: FenceRow, canEndSession: boolean) {
     this.#attempt = attempt;
     this.#row = row;
+    this.#errors = attempt.libraries.errors;
     this.#canEndSession = canEndSession;
   }
 
@@ -85,7 +87,7 @@ export class Seal {
     for (const step of steps) outcomes.push(pace === "together" ? step() : await step());
     const [isSame, writeFailure, , rollbackFailure] = await Promise.all(outcomes);
     // A deadlock leaves the session writable, so a commit may have stored later writes without the fence's mark.
-    if (!isSame && isReadOnlyRefusal(writeFailure)) fate.doubt = "final";
+    if (!isSame && this.#errors.isReadOnlyRefusal(writeFailure)) fate.doubt = "final";
     const hasRolledBack = rollbackFailure === undefined;
     // A library can refuse a statement while another runs, whether that is one of these or of the callback.
     this.#mustStopAgain = !hasRolledBack && !fate.isWatched;
@@ -121,7 +123,7 @@ export class Seal {
       const isOpen = await this.#checkTransaction();
       if (!isOpen) await this.#try("roll-back-and-begin");
       const failure = await this.#try(isOpen ? "end-session-in-transaction" : "end-session");
-      if (failure !== undefined && !isAborted(failure)) return;
+      if (failure !== undefined && !this.#errors.isAborted(failure)) return;
     }
   }
 
@@ -131,7 +133,7 @@ export class Seal {
     const failure = await this.#try("roll-back-to-seal");
     if (failure === undefined || fate.isWatched) return failure === undefined;
     // Only on MySQL do the statements after the end not commit, so only there does a rollback prove anything.
-    const hasEnded = isMissingSavepoint(failure) || isAfterCommit(failure);
+    const hasEnded = this.#errors.isMissingSavepoint(failure) || this.#errors.isAfterCommit(failure);
     if (hasEnded && this.#row.dialect !== "mysql") fate.doubt = "final";
     else fate.doubt ??= "provisional";
     return false;

@@ -1,6 +1,7 @@
 /** Drizzle 0.45 does not release the connection that it takes from a pool of pg or mysql2 if its BEGIN fails. */
-import type { Transaction } from "../../transaction/guarded-transaction.ts";
+import type { Transaction } from "../../transaction/library.ts";
 import { hasMethods, intercept } from "../../transaction/scope/intercept.ts";
+import { isPgPool } from "../pg/objects.ts";
 
 interface PgClient {
   /** pg replaces it at each checkout, and it throws if that checkout has already ended. */
@@ -13,8 +14,9 @@ interface MysqlConnection {
 
 type MysqlCallback = (error: unknown, connection?: MysqlConnection) => void;
 
-/** `destroy` removes the connection from its pool, unless it has been released. */
-type OnCheckout = (destroy: () => void) => void;
+/** Removes a connection from its pool, unless it has been released. */
+type Destroy = () => void;
+type OnCheckout = (destroy: Destroy) => void;
 
 /** Reports the connections that are requested until the returned function is called. */
 type WatchCheckouts = (onCheckout: OnCheckout) => () => void;
@@ -24,30 +26,42 @@ export function releasingOnFailedBegin<Tx>(pool: object, begin: Transaction<Tx>)
   const watchCheckouts = watcherOf(pool);
   if (watchCheckouts === undefined) return begin;
   return async (body) => {
-    let destroy: (() => void) | undefined;
-    let hasBegun = false;
-    const stopWatching = watchCheckouts((destroyConnection) => (destroy = destroyConnection));
+    const begun = Promise.withResolvers<void>();
+    const { checkedOut, ended } = startWatched(watchCheckouts, () =>
+      begin((tx) => {
+        begun.resolve();
+        return body(tx);
+      }),
+    );
+    // The transaction takes a connection, sends BEGIN and runs its body. It can end at each of these steps.
+    const destroy = await Promise.race([checkedOut, ended.then(() => undefined)]);
     try {
-      let transaction: PromiseLike<unknown>;
-      try {
-        transaction = begin((tx) => {
-          hasBegun = true;
-          return body(tx);
-        });
-      } finally {
-        // Drizzle requests its connection synchronously. A later request belongs to another caller.
-        stopWatching();
-      }
-      return await transaction;
+      await Promise.race([begun.promise, ended]);
     } catch (error) {
-      if (!hasBegun) destroy?.();
+      destroy?.();
       throw error;
     }
+    return await ended;
   };
 }
 
+/** `checkedOut` never settles if the transaction gets no connection. */
+function startWatched(
+  watchCheckouts: WatchCheckouts,
+  start: () => PromiseLike<unknown>,
+): { checkedOut: Promise<Destroy>; ended: Promise<unknown> } {
+  const checkout = Promise.withResolvers<Destroy>();
+  const stopWatching = watchCheckouts(checkout.resolve);
+  try {
+    return { checkedOut: checkout.promise, ended: Promise.resolve(start()) };
+  } finally {
+    // Drizzle requests its connection synchronously. A later request belongs to another caller.
+    stopWatching();
+  }
+}
+
 function watcherOf(pool: object): WatchCheckouts | undefined {
-  if ("totalCount" in pool) return (onCheckout) => watchPg(pool, onCheckout);
+  if (isPgPool(pool)) return (onCheckout) => watchPg(pool, onCheckout);
   // A pool of mysql2/promise wraps one with callbacks.
   const core = (pool as { pool?: object }).pool ?? pool;
   if (!hasMethods(core, ["getConnection", "releaseConnection", "promise"])) return undefined;
@@ -65,7 +79,7 @@ function watchPg(pool: object, onCheckout: OnCheckout): () => void {
   });
 }
 
-function pgDestroyer({ release }: PgClient): () => void {
+function pgDestroyer({ release }: PgClient): Destroy {
   return () => {
     try {
       release(true);
@@ -87,7 +101,7 @@ function watchMysql(pool: object, onCheckout: OnCheckout): () => void {
 }
 
 /** After a release, the connection may belong to another caller. */
-function mysqlDestroyer(connection: MysqlConnection): () => void {
+function mysqlDestroyer(connection: MysqlConnection): Destroy {
   let isReleased = false;
   const stopWatching = intercept(connection, "release", (proceed) => {
     isReleased = true;

@@ -5,6 +5,7 @@
  */
 import { unlessAborted } from "../../../runtime/abort.ts";
 import { nextTick } from "../../../runtime/clock.ts";
+import type { Transaction } from "../../transaction/library.ts";
 import type { Method } from "../../transaction/scope/intercept.ts";
 import type { Guard, TransactionScope } from "../../transaction/scope/scope.ts";
 
@@ -22,24 +23,26 @@ type Sql = Method &
   Record<"unsafe" | "file" | "savepoint", Method> &
   Partial<Record<"begin" | "batch" | "rollback", Method>>;
 
-/** Calls `transaction` with `body`, and sends nothing more once it has rejected. Has no effect on other libraries. */
-export async function confinedToSession<Tx, T>(
-  transaction: (body: (tx: Tx) => Promise<T>) => PromiseLike<unknown>,
-  body: (tx: Tx) => Promise<T>,
-): Promise<void> {
-  const session = new Session();
-  try {
-    await transaction((tx) => {
-      if (isVersion3(tx)) return session.run(() => body(session.confine(tx) as Tx));
-      const drizzle = (tx as { session?: { client?: unknown } } | undefined)?.session;
-      if (!isVersion3(drizzle?.client)) return body(tx);
-      drizzle.client = session.confine(drizzle.client);
-      return session.run(() => body(tx));
-    });
-  } catch (error) {
-    session.end(error);
-    throw error;
-  }
+/**
+ * Wraps `transaction`, so that nothing more is sent once it has rejected. `confineTx` returns what the body receives,
+ * or undefined if the transaction does not use version 3.
+ */
+export function confinedToSession<Tx>(
+  transaction: Transaction<Tx>,
+  confineTx: (tx: Tx, session: Session) => Tx | undefined,
+): Transaction<Tx> {
+  return async (body) => {
+    const session = new Session();
+    try {
+      await transaction((tx) => {
+        const confined = confineTx(tx, session);
+        return confined === undefined ? body(tx) : session.run(() => body(confined));
+      });
+    } catch (error) {
+      session.end(error);
+      throw error;
+    }
+  };
 }
 
 /** Version 3 sends statements even after its COMMIT, and version 4 until then. */
@@ -52,8 +55,8 @@ export function guardPostgresJs(tx: unknown, scope: TransactionScope): Guard | u
 }
 
 /** postgres.js runs an array of queries that a callback returns, but not the promise of such an array. */
-export function runReturnedQueries(tx: unknown, result: unknown): unknown {
-  return isTransaction(tx) && Array.isArray(result) ? Promise.all(result) : result;
+export function runReturnedQueries(tx: unknown, result: unknown): Promise<unknown> | undefined {
+  return isTransaction(tx) && Array.isArray(result) ? Promise.all(result) : undefined;
 }
 
 /** Returns a function that makes the driver close `cursor` without waiting for its reader. */
@@ -83,11 +86,11 @@ function isTransaction(tx: unknown): tx is Sql {
 }
 
 /** A transaction of version 4 has `begin`. */
-function isVersion3(tx: unknown): tx is Sql {
+export function isVersion3(tx: unknown): tx is Sql {
   return isTransaction(tx) && !("begin" in tx);
 }
 
-class Session {
+export class Session {
   #end: { readonly error: unknown } | undefined;
   readonly #savepoints = new Set<(error: unknown) => void>();
 
@@ -175,7 +178,7 @@ class Session {
       this.run(async () => {
         const confined = this.confine(inner, true);
         const result = isTemplate ? confined(...parameters) : (parameters.at(-1) as Method)(confined);
-        return await runReturnedQueries(confined, result);
+        return await (runReturnedQueries(confined, result) ?? result);
       });
     const name = isTemplate ? [] : parameters.slice(0, -1);
     this.#savepoints.add(reject);

@@ -1,5 +1,15 @@
-/** The two APIs of Prisma: that of versions 6 and 7, and that of version 8. */
+/** The adapter for the two APIs of Prisma: that of versions 6 and 7, and that of version 8. */
+import { checkKnown } from "../../../config/known-options.ts";
+import {
+  type Body,
+  checkClient,
+  createAdapter,
+  sharedSessionError,
+  type SqlAdapter,
+  type Values,
+} from "../../adapters/adapter.ts";
 import { asTemplate } from "../../adapters/statement-forms.ts";
+import type { Libraries } from "../../transaction/library.ts";
 
 /** Prisma's defaults would end a transaction that is waiting for a stalled predecessor. */
 const LIMITS = {
@@ -8,6 +18,19 @@ const LIMITS = {
 };
 /** Version 8 requires the columns of a raw statement. Every row that the fence reads has these. */
 const COLUMNS = { epoch: "pg/text@1", token: "pg/text@1" };
+
+/** The library ignores other options, such as a misspelled `isolationLevel`. */
+const PRISMA_OPTIONS = ["isolationLevel", "maxWait", "timeout"];
+
+/** Only versions 6 and 7 have `$transaction` and `$queryRawUnsafe`. */
+interface Client {
+  $transaction(body: Body<RawQueries>, options?: object): PromiseLike<unknown>;
+  transaction(body: Body<RawQueries>, options?: object): PromiseLike<unknown>;
+}
+
+interface RawQueries {
+  $queryRawUnsafe(sql: string, ...values: Values): unknown;
+}
 
 interface ConfiguredClient {
   readonly _clientVersion?: string;
@@ -27,6 +50,26 @@ interface Prisma8Transaction {
   query(plan: unknown): PromiseLike<unknown>;
 }
 
+export function prismaAdapter(libraries: Libraries, db: object, options?: object): SqlAdapter<RawQueries> {
+  checkKnown(options, PRISMA_OPTIONS);
+  if (isPrisma8(db)) {
+    return createAdapter<RawQueries>(libraries, {
+      client: db,
+      begin: (body) => (db as Client).transaction(body, options),
+      query: queryPrisma8,
+    });
+  }
+  checkClient(libraries, db, "$disconnect", "a Prisma client of version 6 or 7, or of version 8 for PostgreSQL");
+  if (sharesConnection(db)) throw sharedSessionError("Prisma");
+  refuseUnboundedLeak(db);
+  const limits = prismaLimits(db);
+  return createAdapter<RawQueries>(libraries, {
+    client: db,
+    begin: (body) => (db as Client).$transaction(body, { ...limits, ...options }),
+    query: (tx, text, values) => tx.$queryRawUnsafe(text, ...values),
+  });
+}
+
 /** The limits for versions 6 and 7: the client's own, unless they are Prisma's defaults. */
 export function prismaLimits(client: object): { maxWait: number; timeout: number } {
   const limit = (name: keyof typeof LIMITS): number => {
@@ -38,7 +81,7 @@ export function prismaLimits(client: object): { maxWait: number; timeout: number
 }
 
 /** Whether the client runs its transactions and its other queries on one connection, without making those wait. */
-export function sharesConnection(client: object): boolean {
+function sharesConnection(client: object): boolean {
   return (client as ConfiguredClient)["_engineConfig"]?.adapter?.adapterName === "@prisma/adapter-better-sqlite3";
 }
 
@@ -46,7 +89,7 @@ export function sharesConnection(client: object): boolean {
  * With `engineType = "client"`, version 6 does not return a connection to the pool if its ROLLBACK or COMMIT fails, as
  * it does after the fence has terminated the session. The connection is private to Prisma, so it cannot be recovered.
  */
-export function refuseUnboundedLeak(client: object): void {
+function refuseUnboundedLeak(client: object): void {
   const { _clientVersion: version, _engine: engine, _engineConfig: { adapter } = {} } = client as ConfiguredClient;
   const leaks = engine?.name === "ClientEngine" && adapter?.provider === "postgres" && version?.startsWith("6.");
   if (!leaks || adapter.config?.connectionTimeoutMillis) return;
@@ -57,11 +100,11 @@ export function refuseUnboundedLeak(client: object): void {
 }
 
 /** Whether `client` is a PostgreSQL client of version 8. */
-export function isPrisma8(client: unknown): boolean {
+function isPrisma8(client: unknown): boolean {
   return (client as { contract?: { target?: unknown } } | undefined)?.contract?.target === "postgres";
 }
 
-export async function queryPrisma8(transaction: unknown, text: string, values: (string | Buffer)[]): Promise<unknown> {
+async function queryPrisma8(transaction: unknown, text: string, values: (string | Buffer)[]): Promise<unknown> {
   const tx = transaction as Prisma8Transaction;
   const statement = tx.raw.sql(...asTemplate(text, values));
   return await tx.query(statement.returnsRow(COLUMNS).build());

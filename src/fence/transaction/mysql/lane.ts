@@ -1,26 +1,25 @@
 /** The queue of one MySQL connection, which passes its statements through a `Watch`, one at a time. */
-import type { Fate } from "../scope/fate.ts";
-import { hasFinished } from "../ambient.ts";
 import { isCommitOrRollback, mysqlKindOf } from "../scope/ending.ts";
+import type { Fate } from "../scope/fate.ts";
 import { probeWith, Watch } from "./watch.ts";
 
 export interface Watching {
   drain(): Promise<void>;
   stop(): void;
-  /** Whether a statement that can commit is unfinished. Knex does not always wait for it before it rejects. */
+  /** Whether a statement that can commit is unfinished. A library may not wait for it before it rejects. */
   mayStillCommit(): boolean;
 }
 
 export class Lane {
   readonly #send: (sql: string) => Promise<unknown>;
-  #current: { readonly watch: Watch; readonly tx: unknown } | undefined;
+  #current: { readonly watch: Watch; readonly hasFinished: () => boolean } | undefined;
   #tail: Promise<unknown> = Promise.resolve();
   #length = 0;
   /** The `send` of the library's own COMMIT or ROLLBACK. The callback's can be queued ahead of it. */
   #libraryEnding: object | undefined;
   /** The `send` of each unfinished statement that can commit. */
   readonly #committing = new Set<object>();
-  /** The guard of TypeORM watches a fate again, possibly before the earlier watch has left. */
+  /** A guard can watch a fate again, possibly before the earlier watch has left. */
   readonly #latestLeave = new WeakMap<Fate, () => void>();
 
   constructor(send: (sql: string) => Promise<unknown>) {
@@ -32,8 +31,9 @@ export class Lane {
     return this.#current === undefined && this.#length === 0;
   }
 
-  watch(tx: unknown, fate: Fate): Watching {
-    const current = (this.#current ??= { watch: new Watch(probeWith(this.#send)), tx });
+  /** `hasFinished` tells whether the library has begun to commit or roll back. */
+  watch(fate: Fate, hasFinished: () => boolean): Watching {
+    const current = (this.#current ??= { watch: new Watch(probeWith(this.#send)), hasFinished });
     current.watch.add(fate);
     const leave = (): void => {
       if (this.#latestLeave.get(fate) !== leave) return;
@@ -67,18 +67,23 @@ export class Lane {
 
   /** Must settle before the statement's turn. */
   async #noteEnding(send: object): Promise<void> {
-    const tx = this.#current?.tx;
-    // Knex marks its transaction as finished just after it has sent the statement.
+    const current = this.#current;
+    // A library may mark its transaction as finished just after it has sent the statement.
     await Promise.resolve();
-    if (hasFinished(tx)) this.#libraryEnding = send;
+    if (current?.hasFinished() === true) this.#libraryEnding = send;
   }
 
   #run<T>(sql: string, send: () => Promise<T>): Promise<T> {
     const current = this.#current;
     if (current === undefined) return send();
     if (send !== this.#libraryEnding) return current.watch.run(sql, send);
-    // Knex or Sequelize returns the connection to the pool, although the callback is still running.
+    // The library returns the connection to the pool, although the callback is still running.
     this.#current = undefined;
     return send();
   }
+}
+
+/** An exception of the application's callback remains uncaught, as in the driver, and does not stop the lane. */
+export function callOutside(callback: () => unknown): void {
+  queueMicrotask(callback);
 }

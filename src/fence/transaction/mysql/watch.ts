@@ -4,8 +4,8 @@
  * may have done it. A savepoint ends with its transaction, so it can be released only if that transaction is still open.
  */
 import { inspect } from "node:util";
-import type { Ending, Fate } from "../scope/fate.ts";
 import { mysqlKindOf } from "../scope/ending.ts";
+import type { Ending, Fate } from "../scope/fate.ts";
 
 const ER_CANT_EXECUTE_IN_READ_ONLY_TRANSACTION = 1792;
 /** The server refuses it within a transaction, with error 1568. Outside one, it changes nothing. */
@@ -115,12 +115,12 @@ export class Watch {
   }
 
   /**
-   * The check where a savepoint cannot tell, or cannot be set: after a read of an Aria table, or in an older Prisma. It
+   * The check where a savepoint cannot tell, or cannot be set: after a read of an Aria table, or in some libraries. It
    * is not the usual one, because it appears in logs as an error, and a proxy may respond in place of the server.
    */
   async #refusesOutsideOnly(): Promise<boolean> {
     const result = await this.#probe.send(OUTSIDE_ONLY).catch((error: unknown) => error);
-    // Prisma has the number only in its message.
+    // An ORM may have the number only in its message.
     return result instanceof Error && /\b1568\b/.test(`${String(errnoOf(result))} ${result.message}`);
   }
 

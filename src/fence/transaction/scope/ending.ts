@@ -54,7 +54,7 @@ function statementsOf(sql: string, noise: RegExp): string[] {
     .filter((statement) => statement !== "");
 }
 
-/** The text of a statement that is a string, or an object of mysql2, Knex, Kysely, pg or Sequelize. Otherwise empty. */
+/** The text of a statement that is a string, or a library's object that contains one. Otherwise empty. */
 export function textOf(statement: unknown): string {
   const { sql, text, query } = Object(statement) as Record<string, unknown>;
   return [statement, sql, text, query].find((each) => typeof each === "string") ?? "";

@@ -1,6 +1,6 @@
 /** What has become of a transaction while its callback ran, and which error tells the caller so. */
 import { ConfigError } from "../../../runtime/errors.ts";
-import { isRefusal, unwrap } from "./outcome.ts";
+import type { ErrorReader } from "./outcome.ts";
 
 /** "unknown" means that a statement may have committed, rolled back, or done both. */
 export type Ending = "rolled back" | "unknown";
@@ -29,6 +29,11 @@ export class Fate {
   #rollback: { readonly cause: unknown; reported?: unknown } | undefined;
   /** The errors of later statements. */
   readonly #consequences = new WeakSet<object>();
+  readonly #errors: ErrorReader;
+
+  constructor(errors: ErrorReader) {
+    this.#errors = errors;
+  }
 
   /** Whether the transaction has ended early or must not commit. The call must then reject. */
   get isRolledBack(): boolean {
@@ -80,7 +85,7 @@ export class Fate {
     try {
       return await send();
     } catch (error) {
-      if (isRefusal(error)) this.commit = "refused";
+      if (this.#errors.isRefusal(error)) this.commit = "refused";
       throw error;
     }
   }
@@ -95,13 +100,13 @@ export class Fate {
   }
 
   #isRollbackError(error: unknown): boolean {
-    const cause = this.#rollback?.cause as Error | undefined;
+    const cause = this.#rollback?.cause as { readonly message?: unknown } | undefined;
     if (cause === undefined) return false;
-    // Older versions of mysql2/promise reject with a copy.
-    return unwrap(error).some((each) => each === cause || each.message === cause.message);
+    // A driver's promise API can reject with a copy.
+    return this.#errors.unwrap(error).some((each) => each === cause || each["message"] === cause.message);
   }
 
   #isConsequence(error: unknown): boolean {
-    return unwrap(error).some((each) => this.#consequences.has(each));
+    return this.#errors.unwrap(error).some((each) => this.#consequences.has(each));
   }
 }

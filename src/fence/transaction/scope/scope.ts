@@ -1,11 +1,12 @@
 /** The period in which a callback may use its transaction, and the statements that it has started. */
 import { ConfigError } from "../../../runtime/errors.ts";
-import { isStandardControl, textOf } from "./ending.ts";
 import { ancestors, descendsFrom } from "./ancestors.ts";
+import { isStandardControl, textOf } from "./ending.ts";
 import { Fate } from "./fate.ts";
 import { originalOf } from "./intercept.ts";
+import type { ErrorReader } from "./outcome.ts";
 import { Savepoints } from "./savepoints.ts";
-import { Streams } from "./streams.ts";
+import { Streams, type StreamTracker } from "./streams.ts";
 
 const CAUSES = {
   returned: "its callback has returned. Await every statement before the callback returns.",
@@ -35,17 +36,20 @@ function refusalFor(reason: keyof typeof CAUSES, cause: unknown): Error {
 
 export class TransactionScope {
   readonly tx: unknown;
-  readonly fate: Fate = new Fate();
-  readonly savepoints: Savepoints = new Savepoints(this.fate);
-  readonly streams: Streams = new Streams();
+  readonly fate: Fate;
+  readonly savepoints: Savepoints;
+  readonly streams: Streams;
   /** Undefined if the library has lost the async context of the `transaction` call. */
   readonly #call: object | undefined;
   readonly #pending = new Set<Promise<unknown>>();
   #end: { readonly reason: keyof typeof CAUSES; readonly cause: unknown } | undefined;
 
   /** `call` is the ancestor that stands for the `transaction` call. */
-  constructor(tx: unknown, call: object) {
+  constructor(tx: unknown, call: object, libraries: StreamTracker & { readonly errors: ErrorReader }) {
     this.tx = originalOf(tx);
+    this.fate = new Fate(libraries.errors);
+    this.savepoints = new Savepoints(this.fate);
+    this.streams = new Streams(libraries);
     this.#call = descendsFrom(call) ? call : undefined;
   }
 

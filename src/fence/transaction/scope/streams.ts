@@ -1,11 +1,10 @@
 /** A stream or cursor occupies its connection until it is read to the end, so the COMMIT or ROLLBACK would wait forever. */
-import type { EventEmitter } from "node:events";
 import type { Readable } from "node:stream";
-import { hasMethods, intercept } from "./intercept.ts";
+import { hasMethods } from "./intercept.ts";
 
-/** A query of mysql2 or mysql. */
-interface Command extends EventEmitter {
-  readonly _connection?: { resume(): void };
+export interface StreamTracker {
+  /** If `result` is a library's own kind of stream, adds it to `streams` and returns true. */
+  trackStream(result: unknown, streams: Streams): boolean;
 }
 
 /** Some drivers use the package readable-stream. */
@@ -16,21 +15,21 @@ function isReadable(value: unknown): value is Readable {
 export class Streams {
   /** How to end each stream. */
   readonly #endings = new Map<object, (error?: Error) => unknown>();
+  readonly #tracker: StreamTracker;
 
-  /** Takes note of `result` if it is a stream, a cursor of pg, a generator, or a query that can become a stream. */
-  add<T>(result: T, command?: Command): T {
+  constructor(tracker: StreamTracker) {
+    this.#tracker = tracker;
+  }
+
+  /** Takes note of `result` if it is a stream of Node.js or of a library, or a generator. */
+  add<T>(result: T, afterDestroy?: () => void): T {
     if (isReadable(result)) {
       result.once("close", () => this.#endings.delete(result));
       this.#endings.set(result, (error) => {
         result.on("error", () => {}).destroy(error);
-        // Older drivers stay paused.
-        command?.removeAllListeners("result")["_connection"]?.resume();
+        afterDestroy?.();
       });
-    } else if (hasMethods(result, ["stream", "emit"])) {
-      intercept(result as object, "stream", (open) => this.add(open(), result as Command));
-    } else if (hasMethods(result, ["submit", "close"])) {
-      this.#endings.set(result as object, () => (result as { close(done: () => void): void }).close(() => {}));
-    } else if (hasMethods(result, ["next", "return"])) {
+    } else if (!this.#tracker.trackStream(result, this) && hasMethods(result, ["next", "return"])) {
       this.#endings.set(result as object, () => (result as AsyncGenerator).return(undefined).catch(() => {}));
     }
     return result;
@@ -46,7 +45,7 @@ export class Streams {
     this.#endings.clear();
   }
 
-  /** Ends the streams whose reader has left, as at a `break` from the iterator of Drizzle. */
+  /** Ends the streams whose reader has left, as at a `break` from an ORM's iterator. */
   endAbandoned(): void {
     for (const [stream, end] of this.#endings) {
       if (!isReadable(stream) || !stream.readableDidRead) continue;
