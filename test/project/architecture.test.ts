@@ -143,6 +143,46 @@ test("there are no import cycles, not even between types", () => {
   assert.deepEqual(cycles, []);
 });
 
+/** The fence's SQL folders. Each imports only later ones, and the folders of single libraries count as one. */
+const FENCE_LAYERS = ["libraries", "adapters", "transaction", "transaction/mysql", "transaction/scope", "sql", "mark"];
+const fenceSource = source.filter((path) => path.startsWith("src/fence/") && !path.startsWith("src/fence/redis"));
+
+test("imports between the fence's folders point down", () => {
+  // The files of `src/fence` itself are above all of them.
+  const layerOf = (path: string): number => FENCE_LAYERS.findLastIndex((each) => path.startsWith(`src/fence/${each}/`));
+  const wrong = fenceSource.flatMap((from) =>
+    importsOf(read(from))
+      .map(({ target }) => join(dirname(from), target))
+      .filter((target) => fenceSource.includes(target) && layerOf(target) < layerOf(from))
+      .map((target) => `${from} imports ${target}`),
+  );
+  assert.deepEqual(wrong, []);
+});
+
+const LIBRARY_NAME = /knex|kysely|drizzle|typeorm|sequelize|prisma|pglite|mysql2|postgres\.?js|\bpg\b|\bsqlite3\b/i;
+/** A member that begins with an underscore, or a replacement of a method. */
+const PRIVATE_ACCESS = /(\.|\[")_[a-z]|\b(intercept|intercepted|viewOf)\(/i;
+/** Advice for users, in a docstring and an error. */
+const LIBRARY_ADVICE = /Knex requires "\?"|such as node:sqlite and better-sqlite3|such as \.\.\.adapters\.pg\(/;
+/** These define the interceptors that the libraries install. */
+const INTERCEPTORS = /^src\/fence\/transaction\/scope\/(intercept|refusals)\.ts$/;
+
+test("only src/fence/libraries names a database library or touches its private members", () => {
+  const wrong = fenceSource
+    .filter((path) => !path.startsWith("src/fence/libraries/"))
+    .flatMap((path) =>
+      read(path)
+        .split("\n")
+        .filter(
+          (line) =>
+            LIBRARY_NAME.test(line.replace(LIBRARY_ADVICE, "")) ||
+            (PRIVATE_ACCESS.test(line) && !INTERCEPTORS.test(path)),
+        )
+        .map((line) => `${path}: ${line.trim()}`),
+    );
+  assert.deepEqual(wrong, []);
+});
+
 test("every source directory has import rules", () => {
   const unknown = [...new Set(source.map(partOf))].filter(
     (part) => !part.startsWith("engines/") && !(part in ALLOWED_IMPORTS),

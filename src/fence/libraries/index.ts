@@ -59,7 +59,7 @@ type Prisma8Client<Tx, Options> = {
  * The first library that recognizes an object handles it. ORMs precede drivers, and mysql2 precedes mysql, because the
  * tests of the later ones are more general.
  */
-export const LIBRARIES: Libraries = new Libraries([
+export const LIBRARIES: Libraries = /* @__PURE__ */ new Libraries([
   drizzle,
   kysely,
   knex,
