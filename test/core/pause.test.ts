@@ -166,6 +166,18 @@ test("a grant keeps its place through an outage at the gate", async (t) => {
   );
 });
 
+test("a grant passes the gate of the server that has taken over its name", async (t) => {
+  const { clock, client } = createServer(t);
+  const [{ locks, store, gate }, promoted] = [await client(), await client()];
+  t.mock.method(gate, "refresh", () => Promise.reject(new EngineUnavailableError("no longer a master")));
+  const result = track(locks.acquire("a"));
+  await clock.advance(1_000);
+  assert.equal(result.status, "pending");
+  store.gateOf = () => promoted.gate;
+  await clock.advance(2_000);
+  assert.equal(result.status, "resolved");
+});
+
 test("a late reply does not revive a lease that has expired at the gate", async (t) => {
   const { clock, client, failOver } = createServer(t);
   const { locks, link } = await client({ ttlMs: 3_000 });

@@ -73,17 +73,15 @@ export class GateWait {
   async #pass(): Promise<LeaseGrant> {
     for (;;) {
       this.#grant.onLoss((reason) => this.abandon(new LockLostError(this.spec.name, reason)));
-      // A name can move to another server while the request waits.
-      const gate = gateFor(this.#connection, this.spec);
-      if (gate === undefined) return this.#grant;
-      await this.#checkWithRetries(gate);
-      if (followsPause(gate, this.spec, this.#grant)) return this.#grant;
+      const gate = await this.#checkWithRetries();
+      if (gate === undefined || followsPause(gate, this.spec, this.#grant)) return this.#grant;
       if (gate.closedMs(this.spec.ttlMs) > 0) await this.#rest(gate);
       else await this.#replaceToken();
     }
   }
 
-  async #checkWithRetries(gate: RecoveryGate): Promise<void> {
+  /** Resolves to the gate once it has been checked. */
+  async #checkWithRetries(): Promise<RecoveryGate | undefined> {
     const { clock, engine } = this.#connection;
     const { obstacle, storeWaitMs, ttlMs } = this.spec;
     const maxRetryMs = Math.max(FIRST_RETRY_MS, maxPauseMs(pendingTtlMs(ttlMs) / 6, storeWaitMs));
@@ -91,11 +89,14 @@ export class GateWait {
     for (let attempt = 1; ; attempt++) {
       try {
         this.#stop.signal.throwIfAborted();
-        await Promise.all([gate.refresh(clock.monotonicMs()), this.#keepAlive()]);
+        // A name can move to another server while the request waits.
+        const gate = gateFor(this.#connection, this.spec);
+        await Promise.all([gate?.refresh(clock.monotonicMs()), this.#keepAlive()]);
         // The check may have taken long, or a notification may have arrived during it.
         await this.#keepAlive();
         if (attempt > 1) endEpisode(engine);
-        return this.#stop.signal.throwIfAborted();
+        this.#stop.signal.throwIfAborted();
+        return gate;
       } catch (error) {
         this.#stop.signal.throwIfAborted();
         if (outlasts(this.spec, error)) warnOfRetry(engine, error);
