@@ -4,7 +4,8 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
-import { parseArguments } from "../../src/cli/arguments.ts";
+import { Arguments } from "../../src/cli/arguments.ts";
+import { commandNamed } from "../../src/cli/commands.ts";
 import { applyEnvFiles } from "../../src/cli/env-file.ts";
 import { isSameStore } from "../../src/cli/store-location.ts";
 import { connect } from "../../src/index.ts";
@@ -62,8 +63,8 @@ test("a value that would not arrive as written is refused by name, unless it is 
   const literal = "A='x#${B}='#note\nB=\"1#2\" # caf\xe9 ${C}\nC='\n${A}'";
   const { cwd } = await project({ literal: Buffer.from(literal, "latin1"), later: "A=later" });
   const load = async (option, files, environment = {}) => {
-    const words = ["ls", "--url=memory:", ...files.map((file) => `--${option}=${join(cwd, file)}`)];
-    await applyEnvFiles(parseArguments(words), environment);
+    const words = ["--url=memory:", ...files.map((file) => `--${option}=${join(cwd, file)}`)];
+    await applyEnvFiles(new Arguments(commandNamed("ls"), words), environment);
     return environment;
   };
   for (const [line, cause] of Object.entries(lines)) {

@@ -97,7 +97,7 @@ test("a damaged, encrypted or mismatched client key is refused", async () => {
       `mysql://127.0.0.1:1/app?tls=true&ssl-cert=${certificateFile}&ssl-key=`,
       `kubernetes://127.0.0.1:1/app?${own}`,
     ].map((start) => start + file(content));
-    const both = file(`${readFileSync(certificateFile, "utf8")}${content}`);
+    const both = file(readFileSync(certificateFile, "utf8") + String(content));
     for (const url of [...urls, `mongodb://127.0.0.1:1/app?tls=true&tlsCertificateKeyFile=${both}`])
       await assert.rejects(connect(url), { code: "CONFIG", message }, url);
   }

@@ -103,8 +103,8 @@ test("a stray character in a name that selects the locks is refused, unless it i
     "sqlite:/a",
   ];
   for (const start of names) {
-    const isFile = start.startsWith("sqlite");
-    for (const stray of [...';"`”\u200b\u00ad\u2060\u3164\ufe0f\ufffd\t\u00a0', ...(isFile ? "" : "'’\\")]) {
+    const strays = ';"`”\u200b\u00ad\u2060\u3164\ufe0f\ufffd\t\u00a0' + (start.startsWith("sqlite") ? "" : "'’\\");
+    for (const stray of strays) {
       const escape = stray === "'" ? "%27" : encodeURIComponent(stray);
       const message = new RegExp(`contains .*other locks.*write it as ${escape} `);
       await assert.rejects(engineForUrl(`${start}${stray}b`), { code: "CONFIG", message }, start + stray);

@@ -29,9 +29,9 @@ export class RedisReplyError extends Error {
 
 const DISK_ADVICE = " (the server cannot write to its disk, which is probably full)";
 
-/** For a rejected login. Neither driver records the password of an `auth()` call, so Holdfast's connections lack it. */
-export const RENEWAL_ADVICE =
-  "a client that renews its token with auth() must also set options.password, or use a credentialsProvider of node-redis";
+/** Neither driver records the password of an `auth()` call, so Holdfast's connections cannot follow it. */
+const RENEWAL_ADVICE =
+  " (if the application renews its token with auth(), also set the client's options.password, or use node-redis's credentialsProvider)";
 
 /** Redis 6.2 puts this before an error that happens inside a script, even before its code. */
 const SCRIPT_PREFIX = /^ERR Error running script \(call to \w+\): @user_script:\d+: (?:@user_script: \d+: -?)?/;
@@ -115,9 +115,11 @@ export function translate(error: unknown, secrets: readonly string[]): Error {
   if (error instanceof ConfigError) return error;
   // Redis quotes the arguments of a command that it does not know, and truncates them, which would defeat redaction.
   const text = messageOf(error).replace(/, with args beginning with.*/s, "");
-  return codeOf(text) === undefined
-    ? new RedisConnectionLostError(replaceSecrets(text, secrets))
-    : new RedisReplyError(text, secrets);
+  const code = codeOf(text);
+  if (code === undefined) return new RedisConnectionLostError(replaceSecrets(text, secrets));
+  // The password of a URL would be among the secrets.
+  const isClientsPassword = code === "WRONGPASS" && secrets.length === 0;
+  return new RedisReplyError(isClientsPassword ? text + RENEWAL_ADVICE : text, secrets);
 }
 
 function replaceSecrets(text: string, secrets: readonly string[]): string {

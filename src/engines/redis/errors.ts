@@ -1,6 +1,5 @@
 /** Converts the errors of the Redis client layer to Holdfast errors. */
 import { PASSWORD_ADVICE } from "../../config/parameters.ts";
-import { RENEWAL_ADVICE } from "../../clients/redis/errors.ts";
 import { isUnavailableCommand, ProxyRefusalError, RedisReplyError, withTlsAdvice } from "../../clients/redis/index.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 import { markTemporary, temporaryError } from "../../runtime/temporary-condition.ts";
@@ -50,16 +49,15 @@ export function toEngineError(error: unknown): HoldfastError {
     const explain = (table: Explanations) => table.find(([pattern]) => pattern.test(text))?.[1];
     const rejection = explain(REJECTED_LOGIN);
     if (rejection !== undefined)
-      return temporaryError("credentials", `${rejection}: ${message} (${PASSWORD_ADVICE}; ${RENEWAL_ADVICE})`, cause);
+      return temporaryError("credentials", `${rejection}: ${message} (${PASSWORD_ADVICE})`, cause);
     const explanation = explain(PERMANENT);
     if (explanation !== undefined) return new ConfigError(`${explanation}: ${message}`, cause);
     if (isUnavailableCommand(error))
       return new ConfigError(`the Redis server denied a command (${PRIVILEGES}): ${message}`, cause);
     if (error.code === "MOVED") return new EngineUnavailableError(`Redis: ${message}; ${USE_CLUSTER}`, cause);
   }
+  const unavailable = new EngineUnavailableError(`Redis: ${withTlsAdvice(message)}`, cause);
   // The reply may be quoted as the reason why there is no connection.
-  const advice = /\bWRONGPASS\b/.test(message) ? ` (${RENEWAL_ADVICE})` : "";
-  const unavailable = new EngineUnavailableError(`Redis: ${withTlsAdvice(message)}${advice}`, cause);
   if (/\b(READONLY|MASTERDOWN|UNBLOCKED)\b|is a replica/.test(message)) return markTemporary(unavailable, "read-only");
   return /\b(WRONGPASS|NOAUTH)\b/.test(message) ? markTemporary(unavailable, "credentials") : unavailable;
 }

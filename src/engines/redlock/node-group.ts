@@ -1,5 +1,4 @@
 /** The nodes of a deployment as one client sees them: their connections, votes and clocks. */
-import { RENEWAL_ADVICE } from "../../clients/redis/errors.ts";
 import { PASSWORD_ADVICE } from "../../config/parameters.ts";
 import { withPlaintextAdvice, withTlsAdvice } from "../../clients/redis/errors.ts";
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
@@ -211,7 +210,7 @@ export class NodeGroup {
     if (refusing.length <= tolerated) return undefined;
     const reasons = refusing.map(({ address, connection }) => `${address}: ${connection.refusal?.message}`).join("; ");
     const error = new ConfigError(
-      `too many nodes reject this client (${reasons}). Check the credentials (${PASSWORD_ADVICE}; ${RENEWAL_ADVICE}) and the requirements in docs/engines/redlock.md.`,
+      `too many nodes reject this client (${reasons}). Check the credentials (${PASSWORD_ADVICE}) and the requirements in docs/engines/redlock.md.`,
     );
     const conditions = refusing.flatMap(({ connection }) => temporaryConditionOf(connection.refusal) ?? []);
     return markTemporary(error, refusing.length - conditions.length <= tolerated ? conditions[0] : undefined);

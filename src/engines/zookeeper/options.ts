@@ -59,7 +59,7 @@ export function resolveOptions(options: object): SessionSettings {
   parameters.refuseUnknown([OPTIONS, LOGIN_OPTIONS, TLS_OPTIONS]);
   const login = readLogin(url, parameters);
   const tls = mergeTls(values.tls, parameters);
-  if (tls !== undefined) checkClientKey(tls);
+  if (typeof tls === "object") checkClientKey(tls);
   const { root = "/holdfast" } = values;
   const servers = url?.hosts.map(({ host, port = 2181 }) => hostText({ host, port })).join(",") ?? values.servers;
   if (typeof servers !== "string") throw new ConfigError('zookeeper() requires a url, or servers such as "host:2181"');

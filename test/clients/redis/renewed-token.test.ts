@@ -33,6 +33,7 @@ for (const [name, [start, open]] of Object.entries(IOREDIS)) {
     const client = open(store.port).on("error", () => {});
     t.after(() => client.disconnect());
     const locks = await connect(redis({ client }), { storeWaitMs: 1_000 });
+    t.after(() => locks.close());
     const [node] = client.nodes?.() ?? [client];
     await node.auth("app", "second");
     await store.command("ACL", "SETUSER", "app", "<first");
@@ -57,7 +58,8 @@ for (const [name, create] of Object.entries({ "redis 6": createClient, "redis 5"
       onReAuthenticationError: assert.ifError,
     };
     const client = await create({ socket: { host: "127.0.0.1", port: store.port }, credentialsProvider }).connect();
-    t.after(() => client.on("error", () => {}).destroy());
+    t.after(() => client.destroy());
+    client.on("error", () => {});
     const locks = await connect(redis({ client }));
     await locks.request("a", () => {});
     login = { ...LOGIN, password: "second" };
