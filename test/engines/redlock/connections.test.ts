@@ -105,6 +105,7 @@ describe("on real nodes", { concurrency: 3 }, () => {
     const locks = await connect(redlock({ clients, bootstrap: true, nodeTimeoutMs: 3_000 }));
     t.after(() => locks.close().then(() => Promise.all(servers.map((server) => server.stop()))));
     const held = await locks.acquire("name");
+    for (const { status } of clients) assert.equal(status, "wait");
     const waiting = locks.acquire("name");
     await eventually(
       SOON_MS,

@@ -145,6 +145,7 @@ function applicationClientOf(client: IoredisClient & Details, prefix: string): A
     address: sentinels ? `the master ${name}` : (path ?? `${host}:${port}`),
     prefix,
     assumed: () => recordedDatabase(client),
+    isUnused: () => client.status === "wait",
     isClosed: () => client.status === "end",
     isSubscriber: () => Boolean(client.condition?.subscriber),
     send: (command) => client.call(...command),

@@ -25,6 +25,8 @@ export interface ApplicationClient {
   readonly prefix: string;
   /** The database according to the driver. */
   readonly assumed: () => number;
+  /** Whether it connects lazily and has had no command yet, so that it cannot have selected anything. */
+  readonly isUnused?: () => boolean;
   readonly isClosed: () => boolean;
   readonly isSubscriber: () => boolean;
   readonly send: Connection["send"];
@@ -56,6 +58,8 @@ export class SelectedDatabase {
     return new DeferredConnection(async (adopt) => {
       // Another attempt may fail for a reason of its own, such as its deadline.
       while (this.#lookup !== undefined) await this.#lookup.catch(() => {});
+      // A command would connect it, and it would then keep the process alive.
+      if (this.#client.isUnused?.()) this.#found = { database: this.current, assumed: this.current };
       if (this.#found !== undefined) return await adopt(open());
       this.#lookup = this.#lookUp(open, adopt).finally(() => (this.#lookup = undefined));
       return await this.#lookup;
