@@ -5,10 +5,11 @@ import { ConfigError } from "./runtime/errors.ts";
 import type { Finding } from "./core/diagnostics/finding.ts";
 import { checkNodeVersion } from "./runtime/node-version.ts";
 import { engineForUrl } from "./engines/registry.ts";
-import { type LockManager, openLockManager } from "./core/locks/manager/lock-manager.ts";
+import { openLockManager } from "./core/locks/manager/lock-manager.ts";
 import { type ConnectOptions, describe } from "./core/locks/options.ts";
 import { diagnoseEngine } from "./core/locks/manager/diagnose-engine.ts";
-import { clearJob, jobStatus, oncePer } from "./jobs/run/scheduled-jobs.ts";
+import { withJobs } from "./jobs/run/manager-methods.ts";
+import type { LockManager } from "./lock-manager.ts";
 
 /**
  * Connects to a store and returns a lock manager.
@@ -30,7 +31,7 @@ export async function connect(
 ): Promise<LockManager> {
   // Before the engine loads, which may need a newer Node.
   checkNodeVersion();
-  return await openLockManager(await engineOf(engine), defaults ?? {}, { oncePer, jobStatus, clearJob });
+  return withJobs(await openLockManager(await engineOf(engine), defaults ?? {}));
 }
 
 /**
@@ -57,7 +58,7 @@ async function engineOf(given: string | URL | Engine | undefined): Promise<Engin
   throw new ConfigError(`the first argument must be a URL or an engine; received ${describe(given)}`);
 }
 
-export * from "./core/locks/exports.ts";
+export * from "./exports.ts";
 export type { AcceptOptions } from "./config/accept.ts";
 export type { Client, Engine, Traits } from "./core/contract/engine.ts";
 export type { Clock, Instant, Timer } from "./runtime/clock.ts";

@@ -3,10 +3,11 @@
  * only the engine that the program imports. Its classes are those of `holdfast`, which also exports all types.
  */
 import type { Finding } from "./core/diagnostics/finding.ts";
-import { clearJob, jobStatus, oncePer } from "./jobs/run/scheduled-jobs.ts";
+import { withJobs, withoutJobs } from "./jobs/run/manager-methods.ts";
+import type { LockManager } from "./lock-manager.ts";
 import type { Engine } from "./core/contract/engine.ts";
 import { diagnoseEngine } from "./core/locks/manager/diagnose-engine.ts";
-import { type LockManager, openLockManager } from "./core/locks/manager/lock-manager.ts";
+import { openLockManager } from "./core/locks/manager/lock-manager.ts";
 import { type ConnectOptions, describe } from "./core/locks/options.ts";
 import { isUrl } from "./config/url.ts";
 import { ConfigError } from "./runtime/errors.ts";
@@ -26,13 +27,13 @@ import { checkNodeVersion } from "./runtime/node-version.ts";
  */
 export async function connect(engine: Engine, defaults?: ConnectOptions | null): Promise<LockManager> {
   checkNodeVersion();
-  return await openLockManager(checkEngine(engine), defaults ?? {});
+  return withoutJobs(await openLockManager(checkEngine(engine), defaults ?? {}));
 }
 
 /** Like `connect`, with scheduled jobs. They and the cron parser add about 80 kB to a minified bundle. */
 export async function connectWithJobs(engine: Engine, defaults?: ConnectOptions | null): Promise<LockManager> {
   checkNodeVersion();
-  return await openLockManager(checkEngine(engine), defaults ?? {}, { oncePer, jobStatus, clearJob });
+  return withJobs(await openLockManager(checkEngine(engine), defaults ?? {}));
 }
 
 /** Like `diagnose` from `holdfast`, for an engine. */
@@ -49,4 +50,4 @@ function checkEngine(given: Engine): Engine {
   );
 }
 
-export * from "./core/locks/exports.ts";
+export * from "./exports.ts";

@@ -7,7 +7,7 @@ import { systemClock } from "../runtime/clock.ts";
 import { LockLostError } from "../runtime/errors.ts";
 import { isRetryable, temporaryConditionOf } from "../runtime/temporary-condition.ts";
 import { MAX_LABEL_LENGTH } from "../core/contract/client.ts";
-import { FROM_CLI } from "../jobs/run/scheduled-jobs.ts";
+import { retry } from "../core/outage/retry.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";
@@ -102,19 +102,16 @@ async function retryWhileUnavailable(run: Run): Promise<number> {
   const { storeWaitMs } = run.job ?? options;
   const untilMs = systemClock.monotonicMs() + storeWaitMs;
   const backoff = new Backoff(systemClock, FIRST_RETRY_MS, MAX_RETRY_MS);
-  for (let tries = 1; ; tries++) {
-    try {
-      return await runLocked(run);
-    } catch (error) {
-      if (temporaryConditionOf(error) === "read-only") run.onLogin?.();
-      const leftMs = untilMs - systemClock.monotonicMs();
-      if (!isRetryable(error) || launched.hasBegun || leftMs <= 0) throw error;
-      if (tries === 1 && !options.quiet) {
-        say(`${error.message.replace(/\.$/, "")}; retrying for ${describeMs(storeWaitMs)} (--store-wait)`);
-      }
-      await signals.pause(Math.min(backoff.next(), leftMs));
+  const leftMs = (): number => untilMs - systemClock.monotonicMs();
+  const allows = (error: unknown, failures: number): boolean => {
+    if (temporaryConditionOf(error) === "read-only") run.onLogin?.();
+    if (!isRetryable(error) || launched.hasBegun || leftMs() <= 0) return false;
+    if (failures === 1 && !options.quiet) {
+      say(`${error.message.replace(/\.$/, "")}; retrying for ${describeMs(storeWaitMs)} (--store-wait)`);
     }
-  }
+    return true;
+  };
+  return await retry({ backoff, allows, pause: (ms) => signals.pause(Math.min(ms, leftMs())) }, () => runLocked(run));
 }
 
 async function runLocked(run: Run): Promise<number> {
@@ -140,7 +137,7 @@ async function runHolding(locks: LockManager, run: Run): Promise<number> {
   try {
     for (const name of [options.name, ...options.also]) await checkNotHeld(locks, run.outer, name);
     const request = requestOptions(run);
-    const job = run.job && { ...request, ...run.job.call, [FROM_CLI]: true };
+    const job = run.job && { ...request, ...run.job.call };
     if (job !== undefined) return await runJob(locks, options, job, work);
     const mode = shared ? "shared" : "exclusive";
     const asked = { ...request, mode, minHoldMs: atLeastMs } as const;

@@ -3,7 +3,7 @@ import { tracingChannel } from "node:diagnostics_channel";
 import { checkKnown } from "../config/known-options.ts";
 import { traced } from "../core/locks/channels.ts";
 import type { HeldLock } from "../core/locks/holds/held-lock.ts";
-import type { LockManager } from "../core/locks/manager/lock-manager.ts";
+import type { LockManager } from "../lock-manager.ts";
 import { ACQUIRE_OPTIONS } from "../core/locks/options.ts";
 import { inByteOrder, type LockSet } from "../core/locks/recipes/lock-set.ts";
 import { ConfigError, LockLostError } from "../runtime/errors.ts";

@@ -1,7 +1,9 @@
 /** `holdfast run` with a schedule: runs the command unless its period is claimed, and reports the outcome. */
-import type { CronJobOptions, JobCallback, JobOptions, JobWarning } from "../../jobs/job.ts";
+import type { CronJobOptions, JobCallback, JobOptions, JobResult, JobWarning } from "../../jobs/job.ts";
 import { describeFailure, describePeriod, JOB_WARNINGS } from "../../jobs/checks/job-warnings.ts";
-import { defaultOutageMs } from "../../jobs/run/scheduled-jobs.ts";
+import { attemptJob, defaultOutageMs } from "../../jobs/run/scheduled-jobs.ts";
+import { findJob } from "../../jobs/wrappers.ts";
+import { SHORT_STORE_WAIT_MS } from "../../core/locks/wait-limits.ts";
 import { isoTime } from "../../jobs/calendar/time-zone.ts";
 import type { LockManager } from "../../index.ts";
 import type { Arguments } from "../arguments.ts";
@@ -59,11 +61,15 @@ export async function runJob(
     if (verbose) say(`${name}: ${describePeriod(period)} ran and failed with exit code ${failure.exitCode}; ${next}`);
     throw failure;
   };
-  let result = await locks.oncePer(name, job, callback);
+  const { requests } = await findJob(locks, name);
+  // `--store-wait` covers a store that is unavailable from the start, because `waitMs` can default to a whole period.
+  const attempt = (): Promise<JobResult<unknown>> =>
+    attemptJob(requests, name, job, callback, { firstReadMs: SHORT_STORE_WAIT_MS });
+  let result = await attempt();
   // A run that was killed still holds its lease, and exit code 0 would tell a scheduler that retries that the work is done.
   while (result.status === "running" && !result.skipped && busyCode === EXIT.ok) {
     if (await hasLiveHolder(locks, name, ttlMs, job.signal)) break;
-    result = await locks.oncePer(name, job, callback);
+    result = await attempt();
   }
   // Cron mails any output, so only work that was not done is reported by default.
   if (result.status === "ran") {

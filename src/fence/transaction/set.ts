@@ -1,6 +1,6 @@
 /** Runs a callback under several locks, with the semantics of `locks.request`. */
 import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
-import type { LockManager } from "../../core/locks/manager/lock-manager.ts";
+import type { LockManager } from "../../lock-manager.ts";
 import { HeldLockSet, type LockSet } from "../../core/locks/recipes/lock-set.ts";
 import type { AcquireOptions } from "../../core/locks/options.ts";
 import { isCausedBy } from "../../runtime/abort.ts";

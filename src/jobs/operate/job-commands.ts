@@ -7,7 +7,7 @@ import { checkName } from "../../core/locks/options.ts";
 import { bookkeepingRequest } from "../records/bookkeeping-request.ts";
 import { markersOf } from "../records/hold-markers.ts";
 import type { ScheduledJobs } from "../job.ts";
-import { findJob } from "../records/job-directory.ts";
+import { findJob } from "../wrappers.ts";
 import { JobRecords } from "../records/job-records.ts";
 import { announceTrigger } from "../records/trigger-log.ts";
 

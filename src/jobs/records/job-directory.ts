@@ -5,11 +5,11 @@
  */
 import { NotSupportedError } from "../../runtime/errors.ts";
 import { JOB_RECORD_PREFIX, MAX_MARKER_TTL_MS, type Markers } from "../../core/contract/markers.ts";
-import { internals } from "../../core/locks/manager/internals.ts";
-import { type Observed, OBSERVER, type Requests } from "../../core/locks/manager/requests.ts";
+import type { Requests } from "../../core/locks/manager/requests.ts";
 import { bookkeepingRequest } from "./bookkeeping-request.ts";
 import { markersOf } from "./hold-markers.ts";
 import type { ScheduledJobs } from "../job.ts";
+import { findPrefix } from "../wrappers.ts";
 import type { JobHistory } from "./job-history.ts";
 import { HISTORY_PREFIX, JobRecords } from "./job-records.ts";
 import { MarkerRegister, parseVersioned, type Versioned } from "./marker-register.ts";
@@ -24,29 +24,6 @@ const REWRITE_AFTER_MS = DAY_MS;
 /** The job's start waits for this. Its next run tries again. */
 const LOCK_WAIT_MS = 5_000;
 
-export interface FoundJob {
-  readonly requests: Requests;
-  /** The name in the store, to which a wrapper may have added a prefix. */
-  readonly storedName: string;
-}
-
-/**
- * Follows `name` through the `jobStatus` method of any wrappers, without I/O. Rejects with `TypeError` or
- * `ClosedError`.
- */
-export async function findJob(locks: ScheduledJobs, name: string): Promise<FoundJob> {
-  const own = internals.ofManager(locks);
-  own?.lifecycle.checkOpen();
-  let found: FoundJob | undefined = own && { requests: own, storedName: name };
-  const observed: Observed = { [OBSERVER]: (call) => (found = { requests: call.requests, storedName: call.name }) };
-  // A manager of another version treats the argument as a schedule, so it has to be a valid one.
-  if (found === undefined) await locks?.jobStatus?.(name, { period: "1d", ...observed });
-  if (found !== undefined) return found;
-  throw new TypeError(
-    "the first argument must be a lock manager of this version of Holdfast, or a wrapper that forwards both arguments of jobStatus",
-  );
-}
-
 /**
  * Like `findJob`, for all jobs of `locks` whose names start with `prefix`. Maps those names, in order, to the stored
  * ones.
@@ -55,10 +32,7 @@ export async function findJobs(
   locks: ScheduledJobs,
   prefix: string,
 ): Promise<{ readonly requests: Requests; readonly names: [name: string, storedName: string][] }> {
-  const { requests, storedName } = await findJob(locks, "*");
-  if (!storedName.endsWith("*"))
-    throw new NotSupportedError("listJobs allows a wrapper to add a prefix to names, but no other change");
-  const added = storedName.slice(0, -1);
+  const { requests, added } = await findPrefix(locks);
   const stored = [...(await requests.keeper.during(jobNames(requests)))].filter((each) =>
     each.startsWith(added + prefix),
   );

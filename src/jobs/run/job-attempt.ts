@@ -1,25 +1,31 @@
 /** One call of `oncePer`, and the checks that compare it with the job's records. */
-import type { Requests } from "../../core/locks/manager/requests.ts";
 import { recordOutOfTime } from "../checks/clock-check.ts";
 import { daylightSavingRisk, refuseDroppedTick } from "../checks/daylight-saving.ts";
 import type { JobCallback, JobDone, JobFailed, JobResult, JobRunning, JobWarning } from "../job.ts";
 import type { JobHistory } from "../records/job-history.ts";
-import type { JobRecords, JobState } from "../records/job-records.ts";
+import type { JobState } from "../records/job-records.ts";
 import * as warnings from "../checks/job-warnings.ts";
 import { type DeadRun, findDeadRun, findMissedTicks, missedWarning } from "../checks/lost-work.ts";
 import { offTick } from "../checks/off-tick.ts";
 import type { Occurrence } from "../calendar/schedule.ts";
+import type { Selection } from "./period-status.ts";
 
-/** The validated arguments of `oncePer`. */
-export interface JobAttempt<T> {
+/** What `oncePer`, `scheduleJob` and `holdfast run` each add to an attempt. */
+export interface Caller {
+  readonly scheduler?: SchedulerRules;
+  /** The warning for a result without a run, unless the caller reports that result itself. */
+  readonly warningOf?: (result: JobDone | JobFailed | JobRunning) => JobWarning | undefined;
+  /** Replaces `storeWaitMs` until the store has responded once, for a caller that retries the whole attempt. */
+  readonly firstReadMs?: number;
+}
+
+/** The validated arguments of an attempt. */
+export interface JobAttempt<T> extends Caller {
   readonly callback: JobCallback<T>;
   readonly retryFailed: boolean;
   readonly backfill: boolean;
   /** The call names no time zone for its expression. */
   readonly usesHostZone: boolean;
-  /** See `FROM_CLI`. */
-  readonly isFromCli: boolean;
-  readonly scheduler: SchedulerRules | undefined;
   readonly warn: (warning: JobWarning | undefined) => void;
 }
 
@@ -38,26 +44,13 @@ export interface SchedulerRules {
   readonly onDeadRun: (run: DeadRun) => void;
 }
 
-/** The period that a call has selected. */
-export interface Selection {
-  readonly requests: Requests;
-  readonly records: JobRecords;
-  readonly name: string;
-  readonly occurrence: Occurrence;
-  /** The time on this host before any wait. */
-  readonly calledAtMs: number;
-}
-
 /** A manual run has a run key or is a backfill. Neither a pause nor the checks of the schedule apply to it. */
 export function isManual({ period }: Occurrence, { backfill }: JobAttempt<unknown>): boolean {
   return period.startMs === null || backfill;
 }
 
 /** Whether the run of another period has made this call give up its own. */
-export function isSkipped<T>(
-  result: JobResult<T>,
-  { scheduler }: JobAttempt<unknown>,
-): result is JobRunning & { skipped: true } {
+export function isSkipped<T>(result: JobResult<T>, { scheduler }: Caller): result is JobRunning & { skipped: true } {
   return result.status === "running" && result.skipped && !scheduler?.mayWait;
 }
 

@@ -6,35 +6,30 @@ import { MAX_MARKER_TTL_MS } from "../../core/contract/markers.ts";
 import { labelled } from "../../core/locks/codec.ts";
 import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
 import { closedInstead, type Hold } from "../../core/locks/holds/hold.ts";
-import type { Requests } from "../../core/locks/manager/requests.ts";
 import { tokenTimeMs, wrongClock } from "../checks/clock-check.ts";
 import type { JobWarning } from "../job.ts";
 import { registerJob } from "../records/job-directory.ts";
 import { errorOf } from "../records/job-error.ts";
 import { afterEnd, afterStart, type JobHistory, type RunEnd, type RunMode } from "../records/job-history.ts";
-import { type JobRecords, type JobState, retentionMs, type RunOutcome } from "../records/job-records.ts";
+import { type JobState, retentionMs, type RunOutcome } from "../records/job-records.ts";
 import * as warnings from "../checks/job-warnings.ts";
 import type { StoredRun } from "../records/recent-runs.ts";
-import { retry, type RetryPolicy } from "./retry.ts";
-import type { Occurrence } from "../calendar/schedule.ts";
+import { retryStep, type StepLimits } from "./step-retries.ts";
+import type { Selection } from "./period-status.ts";
 import { DAY_MS } from "../calendar/time-zone.ts";
 
 /** Losses that this process causes. They do not let another run overlap a callback that has ended. */
 const OWN_ENDINGS = new Set(["closing", "closed", "max-hold"]);
 
 /** A run that holds the job's lock. */
-export interface LockedRun {
-  readonly requests: Requests;
-  readonly records: JobRecords;
-  readonly name: string;
-  readonly occurrence: Occurrence;
+export interface LockedRun extends Selection {
   readonly lock: HeldLock;
   readonly hold: Hold;
   readonly client: Client;
   /** This host's time before it requested the lock. */
   readonly requestedAtMs: number;
   /** Retries for as long as the lock can last. A timer ends the caller's wait, whatever this says. */
-  readonly policy: RetryPolicy;
+  readonly limits: StepLimits;
   readonly warn: (warning: JobWarning | undefined) => void;
 }
 
@@ -68,16 +63,16 @@ export class RunRecorder {
   }
 
   /** Precedes the claim, so that an outage here leaves the period due. */
-  async recordStart(policy: RetryPolicy): Promise<void> {
+  async recordStart(limits: StepLimits): Promise<void> {
     const { requests, records, name, occurrence, lock, client, warn } = this.#run;
     const { schedule, run } = this.#history;
     if (schedule.cron === undefined && schedule === occurrence.schedule) {
-      await retry(policy, () => records.writeWindow(this.#state.window, schedule, client, run.startMs));
+      await retryStep(limits, () => records.writeWindow(this.#state.window, schedule, client, run.startMs));
     }
     try {
-      await this.#writeHistory(policy, this.#history);
+      await this.#writeHistory(limits, this.#history);
       // Concurrent, so that the check adds no round trip.
-      await Promise.all([retry(policy, () => registerJob(requests, name)), this.#checkClock()]);
+      await Promise.all([retryStep(limits, () => registerJob(requests, name)), this.#checkClock()]);
     } catch (error) {
       if (isRetryable(error) || lock.signal.aborted) throw error;
       warn(warnings.notRecorded(name, "the start of the run", error));
@@ -86,15 +81,15 @@ export class RunRecorder {
 
   /** Writes the record that keeps the period from running again. */
   async claim(): Promise<void> {
-    const { requests, records, occurrence, client, policy } = this.#run;
+    const { requests, records, occurrence, client, limits } = this.#run;
     const remainingMs = (occurrence.period.endMs ?? 0) - requests.clock.wallMs();
     const ttlMs = Math.min(Math.max(remainingMs, occurrence.lengthMs) + retentionMs(occurrence), MAX_MARKER_TTL_MS);
     this.#claimExpiresAtMs = requests.clock.monotonicMs() + ttlMs;
-    await retry(policy, () => records.writeRun(occurrence.id, ttlMs, client));
+    await retryStep(limits, () => records.writeRun(occurrence.id, ttlMs, client));
     if (occurrence.schedule.cron === undefined) return;
     // Separate steps, so that a retry does not take the record of its own failed write for a claim.
-    const window = await retry(policy, () => records.unclaimedWindow(this.#state, occurrence));
-    if (window !== undefined) await retry(policy, () => records.claimWindow(window, client));
+    const window = await retryStep(limits, () => records.unclaimedWindow(this.#state, occurrence));
+    if (window !== undefined) await retryStep(limits, () => records.claimWindow(window, client));
   }
 
   /**
@@ -126,7 +121,7 @@ export class RunRecorder {
    * @param isSettled Whether the call returns the callback's result even if the lock is lost from now on.
    */
   async recordEnd(end: RunEnd, isSettled: boolean): Promise<void> {
-    const { requests, records, name, lock, hold, policy, warn } = this.#run;
+    const { requests, records, name, lock, hold, limits, warn } = this.#run;
     const how = { wasStopped: this.#stopRecord !== undefined, startedBy: this.#startedBy };
     const history = afterEnd(this.#history, end, requests.clock.wallMs(), how);
     await this.#stopRecord;
@@ -142,7 +137,7 @@ export class RunRecorder {
       } else if (isSettled) throw hold.loss;
       // Otherwise the call rejects with the loss.
       else return;
-      await this.#writeHistory(policy, history);
+      await this.#writeHistory(limits, history);
     } catch (error) {
       const hasVanished = error instanceof LockLostError && error.cause === undefined && !OWN_ENDINGS.has(error.reason);
       warn(hasVanished ? warnings.lockVanished(name) : warnings.notRecorded(name, "the end of the run", error));
@@ -151,9 +146,9 @@ export class RunRecorder {
 
   /** A release does not report a missing lock, and a short run ends before its first renewal. */
   async #confirmLock(): Promise<void> {
-    const { lock, policy } = this.#run;
+    const { lock, limits } = this.#run;
     try {
-      await retry(policy, () => lock.renew());
+      await retryStep(limits, () => lock.renew());
     } catch (error) {
       // A manager that closes refuses to renew, but keeps the lock until the end is recorded.
       if (!isShutdown(error) || !lock.isHeld()) throw error;
@@ -161,13 +156,13 @@ export class RunRecorder {
   }
 
   async #recordStop(): Promise<void> {
-    const { requests, name, lock, policy, warn } = this.#run;
+    const { requests, name, lock, limits, warn } = this.#run;
     const nowMs = requests.clock.wallMs();
     const durationMs = Math.max(0, Math.round(nowMs - this.#history.run.startMs));
     const end = { outcome: "unknown", durationMs, exitCode: null, error: errorOf(lock.signal.reason) } as const;
     const history = afterEnd(this.#history, end, nowMs, { wasStopped: true });
     try {
-      await this.#writeHistory(policy, history);
+      await this.#writeHistory(limits, history);
     } catch (error) {
       warn(warnings.notRecorded(name, "the shutdown during the run", error));
     }
@@ -185,10 +180,10 @@ export class RunRecorder {
   }
 
   /** A write that fails is repeated with the same version, so that the other marker keeps the previous history. */
-  async #writeHistory(policy: RetryPolicy, history: JobHistory): Promise<void> {
+  async #writeHistory(limits: StepLimits, history: JobHistory): Promise<void> {
     const { records, occurrence, client } = this.#run;
     const version = this.#version + 1;
-    await retry(policy, () => records.writeHistory(version, history, occurrence.lengthMs, client));
+    await retryStep(limits, () => records.writeHistory(version, history, occurrence.lengthMs, client));
     this.#version = version;
   }
 
@@ -202,10 +197,10 @@ export class RunRecorder {
 }
 
 /** Renews the history of a paused job once a day, which would otherwise expire without runs. */
-export async function keepHistory(run: LockedRun, { history }: JobState, policy: RetryPolicy): Promise<void> {
+export async function keepHistory(run: LockedRun, { history }: JobState, limits: StepLimits): Promise<void> {
   const { requests, records, occurrence, client } = run;
   if (history === null || requests.clock.wallMs() - history.marker.sinceMs < DAY_MS) return;
-  await retry(policy, () => records.writeHistory(history.version + 1, history.value, occurrence.lengthMs, client));
+  await retryStep(limits, () => records.writeHistory(history.version + 1, history.value, occurrence.lengthMs, client));
 }
 
 function isShutdown(error: unknown): boolean {

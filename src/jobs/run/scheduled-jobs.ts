@@ -1,6 +1,6 @@
 /** The entry points of scheduled jobs: argument checks and telemetry. */
 import { queueMicrotask } from "../../runtime/clock.ts";
-import { ConfigError } from "../../runtime/errors.ts";
+import { ConfigError, type LockLostError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { READ_BYTES } from "../../core/locks/manager/backlog.ts";
 import { checkName, checkObject, flag, IS_SCHEDULED, type ResolvedRequest } from "../../core/locks/options.ts";
@@ -19,11 +19,12 @@ import type {
   JobStatus,
   JobWarning,
 } from "../job.ts";
-import { isSkipped, type SchedulerRules } from "./job-attempt.ts";
+import { type Caller, isSkipped, type SchedulerRules } from "./job-attempt.ts";
 import { publishAttempt } from "./job-events.ts";
 import { JobRecords } from "../records/job-records.ts";
 import { JobRun } from "./job-run.ts";
-import { JOB_WARNINGS } from "../checks/job-warnings.ts";
+import { readStatusWithOutcome, select, type Selection } from "./period-status.ts";
+import { describePeriod, failed, failedBefore, JOB_WARNINGS, skipped } from "../checks/job-warnings.ts";
 import type { JobPeriod } from "../calendar/period.ts";
 import { usesHostZone } from "../checks/recorded-zone.ts";
 import {
@@ -41,12 +42,6 @@ const SCHEDULE_OPTIONS = ["period", "cron", "timeZone", "runKey", "at", "maxDela
 const LOCK_OPTIONS = ["waitMs", "storeWaitMs", "signal", "ttlMs", "maxHoldMs", "graceMs", "label"];
 export const RUN_OPTIONS: readonly string[] = [...LOCK_OPTIONS, "retryFailed", "onWarning"];
 export const JOB_OPTIONS: readonly string[] = [...SCHEDULE_OPTIONS, ...RUN_OPTIONS, "backfill"];
-
-/**
- * An option for the CLI. It reports a skipped or failed period with its exit code, and it retries a store that is
- * unavailable from the start itself, because its `waitMs` can default to a whole period.
- */
-export const FROM_CLI: unique symbol = Symbol("from the CLI");
 
 /** An option for `scheduleJob`, whose value is its `SchedulerRules`. */
 export const SCHEDULER: unique symbol = Symbol("scheduler");
@@ -67,35 +62,75 @@ export async function oncePer<T>(
   const options: JobOptions | CronJobOptions = typeof given === "object" && given !== null ? given : { period: given };
   checkObject(options, JOB_OPTIONS);
   if (typeof callback !== "function") throw new TypeError("oncePer takes a name, a period or options, and a callback");
+  const scheduler = (options as { readonly [SCHEDULER]?: SchedulerRules })[SCHEDULER];
+  if (scheduler !== undefined) return await attemptJob(requests, name, options, callback, { scheduler });
+  const warningOf: Caller["warningOf"] = (result) => {
+    if (result.status === "failed") return failedBefore(name, result);
+    return isSkipped(result, {}) ? skipped(name, result) : undefined;
+  };
+  return await attemptJob(requests, name, options, warningOfMaxHold(name, options, callback), { warningOf });
+}
+
+/** The call settles only when its callback does, which may be never. */
+function warningOfMaxHold<T>(
+  name: string,
+  options: Pick<JobOptions, "onWarning">,
+  callback: JobCallback<T>,
+): JobCallback<Promise<T>> {
+  return async (lock, period) => {
+    const onAbort = (): void => {
+      const loss = lock.signal.reason as LockLostError;
+      if (loss.reason === "max-hold") warnerOf(name, options)(failed(name, describePeriod(period), loss));
+    };
+    lock.signal.addEventListener("abort", onAbort);
+    try {
+      return await callback(lock, period);
+    } finally {
+      lock.signal.removeEventListener("abort", onAbort);
+    }
+  };
+}
+
+/** Runs `callback` unless its period is claimed, running or paused. */
+export async function attemptJob<T>(
+  requests: Requests,
+  name: string,
+  options: JobOptions | CronJobOptions,
+  callback: JobCallback<T>,
+  caller: Caller,
+): Promise<JobResult<Awaited<T>>> {
   const resolved = checkJobRequest(requests, name, options);
-  const { retryFailed = false, backfill = false, onWarning = processWarnings(name) } = options;
+  const { retryFailed = false, backfill = false } = options;
   const selected = occurrenceOf(requests, options);
   const occurrence = selected instanceof Promise ? await selected : selected;
   checkUnambiguous(occurrence.schedule);
-  const run = new JobRun(requests, name, occurrence);
+  const limits = outageLimit(options, defaultOutageMs(occurrence, requests.clock.wallMs()));
+  const run = new JobRun(select(requests, name, occurrence), withLimits(resolved, limits), {
+    ...caller,
+    callback,
+    retryFailed,
+    backfill,
+    warn: warnerOf(name, options),
+    usesHostZone: caller.scheduler?.usesHostZone ?? usesHostZone(options),
+  });
   resolved.signal?.throwIfAborted();
   requests.lifecycle.checkOpen();
-  // An exception in the listener must not interrupt the run between two writes.
-  const warn = (warning: JobWarning | undefined): void => warning && queueMicrotask(() => onWarning(warning));
   let outcome: JobEvent["outcome"] = "failed";
   try {
-    const scheduler = (options as { readonly [SCHEDULER]?: SchedulerRules })[SCHEDULER];
-    const attempt = {
-      callback,
-      retryFailed,
-      backfill,
-      warn,
-      scheduler,
-      usesHostZone: scheduler?.usesHostZone ?? usesHostZone(options),
-      isFromCli: FROM_CLI in options,
-    };
-    const limits = outageLimit(options, defaultOutageMs(occurrence, requests.clock.wallMs()));
-    const result = await requests.keeper.during(run.attempt(withLimits(resolved, limits), attempt));
-    outcome = isSkipped(result, attempt) ? "skipped" : result.status;
+    const result = await requests.keeper.during(run.run());
+    outcome = isSkipped(result, caller) ? "skipped" : result.status;
     return result;
   } finally {
     publishAttempt(requests, name, occurrence, outcome, run.durationMs);
   }
+}
+
+/** Defers each call, because an exception in the listener must not interrupt the run between two writes. */
+function warnerOf(
+  name: string,
+  { onWarning = processWarnings(name) }: Pick<JobOptions, "onWarning">,
+): (warning: JobWarning | undefined) => void {
+  return (warning) => warning && queueMicrotask(() => onWarning(warning));
 }
 
 /** Replaces the manager's `storeWaitMs`, which suits its HTTP handlers rather than a job. `waitMs` also ends the retries. */
@@ -148,40 +183,48 @@ export function processWarnings(name: string): (warning: JobWarning) => void {
 
 export async function jobStatus(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobStatus | null> {
   return await requests.backlog.run(READ_BYTES, async () => {
-    const run = await currentRun(requests, name, schedule);
-    return run && (await requests.keeper.during(run.status()));
+    const current = await currentPeriod(requests, name, schedule);
+    return current && (await requests.keeper.during(readStatusWithOutcome(current)));
   });
 }
 
 export async function clearJob(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobPeriod | null> {
-  const run = await currentRun(requests, name, schedule);
-  if (run === null) return null;
-  const resolved = bookkeepingRequest(requests, name, 0);
-  const clear = async (): Promise<JobPeriod | null> =>
-    await (schedule ? run : await runToRepeat(requests, name, run)).clear();
-  return await requests.keeper.during(requests.scoped(resolved, clear));
+  const current = await currentPeriod(requests, name, schedule);
+  if (current === null) return null;
+  const clear = async (): Promise<JobPeriod | null> => {
+    const occurrence = schedule ? current.occurrence : await runToRepeat(current);
+    const record = await current.records.findRun(occurrence);
+    if (record === null) return null;
+    await current.records.deleteRun(record.id);
+    return occurrence.period;
+  };
+  return await requests.keeper.during(requests.scoped(bookkeepingRequest(requests, name, 0), clear));
 }
 
 /** After a manual run has failed, the operator means that run, unless the scheduled one has failed too. */
-async function runToRepeat(requests: Requests, name: string, scheduled: JobRun): Promise<JobRun> {
-  const records = new JobRecords(markersOf(requests.engine), name);
+async function runToRepeat(current: Selection): Promise<Occurrence> {
+  const { requests, records, occurrence } = current;
   const runKey = await records.failedRunKey(await records.readState());
-  if (runKey === undefined) return scheduled;
-  const status = await scheduled.status();
-  if (status.status === "done" && status.outcome !== "succeeded") return scheduled;
+  if (runKey === undefined) return occurrence;
+  const status = await readStatusWithOutcome(current);
+  if (status.status === "done" && status.outcome !== "succeeded") return occurrence;
   // The length only matters when a record is written.
-  return new JobRun(requests, name, windowOccurrence({ length: DAY_MS, runKey }, requests.clock.wallMs()));
+  return windowOccurrence({ length: DAY_MS, runKey }, requests.clock.wallMs());
 }
 
-async function currentRun(requests: Requests, name: string, given: GivenSchedule | undefined): Promise<JobRun | null> {
+async function currentPeriod(
+  requests: Requests,
+  name: string,
+  given: GivenSchedule | undefined,
+): Promise<Selection | null> {
   checkName(name);
   requests.lifecycle.checkOpen();
   if (given !== undefined && given !== null) {
     checkObject(given, JOB_OPTIONS);
-    return new JobRun(requests, name, await occurrenceOf(requests, given));
+    return select(requests, name, await occurrenceOf(requests, given));
   }
   const { schedule } = await requests.keeper.during(new JobRecords(markersOf(requests.engine), name).readState());
-  return schedule && new JobRun(requests, name, await occurrenceAt(schedule, requests.clock.wallMs()));
+  return schedule && select(requests, name, await occurrenceAt(schedule, requests.clock.wallMs()));
 }
 
 /** Synchronous for a window, so that its attempt starts in the caller's turn. */

@@ -1,13 +1,13 @@
 /** `scheduleJob`: checks its arguments, and starts a `TickRun` at each tick. */
 import { nextTick } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { noJobsError } from "../../core/locks/manager/lock-manager.ts";
+import { noJobsError } from "../run/manager-methods.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
 import { checkName, checkObject, describe } from "../../core/locks/options.ts";
 import { checkExpression, type Tick } from "../calendar/cron.ts";
 import { markersOf } from "../records/hold-markers.ts";
 import type { CronJobOptions, JobCallback, JobOptions, JobWarning, ScheduledJobs, ScheduleJobOptions } from "../job.ts";
-import { findJob } from "../records/job-directory.ts";
+import { findJob } from "../wrappers.ts";
 import { JobRecords } from "../records/job-records.ts";
 import { describePeriod, failed } from "../checks/job-warnings.ts";
 import { EXACT } from "../checks/lost-work.ts";

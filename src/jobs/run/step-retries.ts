@@ -5,12 +5,13 @@ import { ClientClosedError, warnOfClosedClient } from "../../runtime/closed-clie
 import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Obstacle } from "../../core/contract/engine.ts";
 import { noteFailure, noteResponse } from "../../core/contract/obstacle.ts";
+import { retry } from "../../core/outage/retry.ts";
 import { maxPauseMs } from "../../core/contract/wait-policy.ts";
 import type { ManagedEngine } from "../../core/locks/manager/managed-engine.ts";
 
 const MIN_ATTEMPTS = 12;
 
-export interface RetryPolicy {
+export interface StepLimits {
   readonly engine: ManagedEngine;
   /** Ends the retries, but still allows a first attempt. */
   readonly lockSignal: AbortSignal;
@@ -26,28 +27,28 @@ export interface RetryPolicy {
   };
 }
 
-export async function retry<T>(policy: RetryPolicy, operation: () => Promise<T>): Promise<T> {
-  const { engine, lockSignal, mayWait, minMs, storeWait } = policy;
+export async function retryStep<T>(limits: StepLimits, operation: () => Promise<T>): Promise<T> {
+  const { engine, lockSignal, mayWait, minMs, storeWait } = limits;
   const { clock } = engine;
   const untilMs = clock.monotonicMs() + minMs;
-  const backoff = new Backoff(clock, 50, maxPauseMs(2_000, storeWait?.ms));
-  for (let attempts = 1; ; attempts++) {
-    storeWait?.signal.throwIfAborted();
-    try {
-      const result = await operation();
-      noteResponse(storeWait?.obstacle);
-      return result;
-    } catch (error) {
-      if (error instanceof ClientClosedError) {
-        warnOfClosedClient(error, "a job cannot be recorded and may run again");
-        // Otherwise the application may be about to reconnect its client.
-        if (engine.isShuttingDown) throw error;
-      }
-      const isExhausted = attempts >= MIN_ATTEMPTS && clock.monotonicMs() >= untilMs;
-      if (isBackpressure(error) && mayWait()) engine.warnOfRetry(error);
-      else if (!isRetryable(error) || isExhausted) throw error;
-      noteFailure(storeWait?.obstacle, error);
+  const allows = (error: unknown, failures: number): boolean => {
+    if (storeWait?.signal.aborted) return false;
+    if (error instanceof ClientClosedError) {
+      warnOfClosedClient(error, "a job cannot be recorded and may run again");
+      // Otherwise the application may be about to reconnect its client.
+      if (engine.isShuttingDown) return false;
     }
-    await sleep(clock, backoff.next(), lockSignal);
-  }
+    const isExhausted = failures >= MIN_ATTEMPTS && clock.monotonicMs() >= untilMs;
+    if (isBackpressure(error) && mayWait()) engine.warnOfRetry(error);
+    else if (!isRetryable(error) || isExhausted) return false;
+    noteFailure(storeWait?.obstacle, error);
+    return true;
+  };
+  const backoff = new Backoff(clock, 50, maxPauseMs(2_000, storeWait?.ms));
+  const result = await retry({ backoff, allows, pause: (ms) => sleep(clock, ms, lockSignal) }, () => {
+    storeWait?.signal.throwIfAborted();
+    return operation();
+  });
+  noteResponse(storeWait?.obstacle);
+  return result;
 }
