@@ -155,6 +155,26 @@ test("there are no import cycles, not even between types", () => {
   assert.deepEqual(cycles, []);
 });
 
+/** Each imports only later ones. The empty name stands for the files of `src/jobs` itself. */
+const JOB_LAYERS = ["operate", "scheduler", "run", "checks", "records", "", "calendar"];
+
+test("imports between the folders of jobs point down, and the calendar has no I/O", () => {
+  const layerOf = (path: string): number => JOB_LAYERS.indexOf(relative("src/jobs", dirname(path)));
+  const isAllowed = (from: string, target: string): boolean =>
+    target.startsWith("src/jobs/")
+      ? layerOf(from) >= 0 && layerOf(target) >= layerOf(from)
+      : !from.startsWith("src/jobs/calendar/") || /^(croner|src\/runtime\/errors|src\/config\/duration)\b/.test(target);
+  const wrong = source
+    .filter((path) => path.startsWith("src/jobs/"))
+    .flatMap((from) =>
+      importsOf(read(from))
+        .map(({ target }) => (target.startsWith(".") ? join(dirname(from), target) : target))
+        .filter((target) => !isAllowed(from, target))
+        .map((target) => `${from} imports ${target}`),
+    );
+  assert.deepEqual(wrong, []);
+});
+
 /** The fence's SQL folders. Each imports only later ones, and the folders of single libraries count as one. */
 const FENCE_LAYERS = ["libraries", "adapters", "transaction", "transaction/mysql", "transaction/scope", "sql", "mark"];
 const fenceSource = source.filter((path) => path.startsWith("src/fence/") && !path.startsWith("src/fence/redis"));
