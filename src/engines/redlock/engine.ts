@@ -10,7 +10,7 @@ import { withTimeout } from "../../runtime/timeouts.ts";
 import { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
-import { ClosedError } from "../../runtime/errors.ts";
+import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { Acquisition, type AcquisitionParts } from "./request.ts";
@@ -146,7 +146,8 @@ export class RedlockEngine implements Engine {
     signal?.throwIfAborted();
     // A request that does not wait does not overtake those that do.
     if (!spec.wait && this.#localQueues.has(spec.name)) {
-      // The waiters may be waiting for the nodes rather than for a holder. The read then fails.
+      // The waiters may be waiting for the nodes rather than for a holder. The read then fails, unless those have restarted.
+      if (parts.group.isStarting) throw new EngineUnavailableError(parts.group.outage("").message);
       if (this.#localQueues.get(spec.name)?.isResponding === false)
         await unlessAborted(this.inspect(spec.name), signal);
       // This refusal needs no I/O, so a caller that retries in a loop would keep the waiters and renewals from running.

@@ -2,6 +2,7 @@
 import { HeldLockSet, MAX_NAMES } from "../../core/locks/recipes/lock-set.ts";
 import type { AcquireOptions, HoldfastError, LockManager, LockSet } from "../../index.ts";
 import { systemClock } from "../../runtime/clock.ts";
+import { isPause } from "./errors.ts";
 
 const SHORT_WAIT_MS = 1_000;
 
@@ -37,7 +38,7 @@ async function acquireSet(locks: LockManager, names: readonly string[], options:
     if ((busy as HoldfastError).code !== "LOCK_TIMEOUT") throw busy;
     return await locks.acquireAll(names, options).catch((error: HoldfastError) => {
       // The store has just answered, so a wait that ends without another answer does not show an outage.
-      throw error.code === "ENGINE_UNAVAILABLE" ? busy : error;
+      throw error.code === "ENGINE_UNAVAILABLE" && !isPause(error) ? busy : error;
     });
   }
 }

@@ -1,4 +1,5 @@
 /** The errors of `redlock` 4 and 5. Programs match their names and messages, so both are part of the interface. */
+import type { HoldfastError } from "../../index.ts";
 import type { Client } from "./input.ts";
 
 /** The outcome of one attempt on all clients. */
@@ -48,9 +49,8 @@ export class LockError extends Error {
 }
 
 export function noQuorum(attempts: ExecutionResult["attempts"], cause: unknown): ExecutionError {
-  return new ExecutionError("The operation was unable to achieve a quorum during its retry window.", attempts, {
-    cause,
-  });
+  const message = withPause("The operation was unable to achieve a quorum during its retry window.", cause);
+  return new ExecutionError(message, attempts, { cause });
 }
 
 export function resourceLocked(applied: number, requested: number, options?: ErrorOptions): ResourceLockedError {
@@ -60,6 +60,20 @@ export function resourceLocked(applied: number, requested: number, options?: Err
   );
 }
 
-export function attemptsExceeded(retryCount: number, resources: unknown): string {
-  return `Exceeded ${retryCount} attempts to lock the resource "${String(resources)}".`;
+export function attemptsExceeded(retryCount: number, resources: unknown, cause: unknown): string {
+  return withPause(`Exceeded ${retryCount} attempts to lock the resource "${String(resources)}".`, cause);
+}
+
+/**
+ * Whether the engine grants no locks after a restart or failover. The Redlock engine and the errors of timeouts report
+ * that only in their messages.
+ */
+export function isPause(error: unknown): error is HoldfastError {
+  const { code, message = "" } = (error ?? {}) as Partial<HoldfastError>;
+  return code === "ENGINE_UNAVAILABLE" && message.includes("may have lost locks");
+}
+
+/** `redlock` has one message for every failure, which programs and operators read as a busy resource. */
+function withPause(message: string, cause: unknown): string {
+  return isPause(cause) ? `${message} Locking is paused for all resources: ${cause.message}` : message;
 }

@@ -156,8 +156,10 @@ export class Redlock extends EventEmitter {
         version4Locks.add(lock);
         return lock;
       },
-      (error: unknown) =>
-        throwLockError(error, attemptsExceeded(resolveSettings(settings, this.settings).retryCount, resources)),
+      (error: Error) => {
+        const { retryCount } = resolveSettings(settings, this.settings);
+        return throwLockError(error, attemptsExceeded(retryCount, resources, error.cause));
+      },
     );
     return withCallback(locking, callback);
   }

@@ -212,5 +212,6 @@ function claimOf(lock: Lock): Claim {
 
 function throwLockError(error: unknown, retryCount: number, resource: Resources): never {
   if (!(error instanceof ExecutionError)) throw error;
-  throw new LockError(attemptsExceeded(retryCount, resource), error.attempts.length, { cause: error.cause });
+  const { attempts, cause } = error;
+  throw new LockError(attemptsExceeded(retryCount, resource, cause), attempts.length, { cause });
 }
