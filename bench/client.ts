@@ -48,7 +48,7 @@ export function crash(program: Program, state: "waiting" | "holding", load: Load
   return program.ask<number>(`crash-${state}`, load.url, load.name, ms, load.holdMs, JSON.stringify(load.settings));
 }
 
-/** The default settings, and for Holdfast also a 10 s lease where that saves a round trip per handoff. */
+/** The default settings, and for Holdfast also a 10 s lease, which recovers sooner and can save a round trip per handoff. */
 export function withShortLease(engine: string, library: Library): Settings[] {
   return library.kind === "holdfast" && /^(redis|postgres|mysql)/.test(engine) ? [{}, { ttlMs: 10_000 }] : [{}];
 }

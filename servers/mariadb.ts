@@ -38,6 +38,8 @@ export interface MariadbServerOptions {
   readonly settings?: readonly string[] | undefined;
   /** Like `settings`, for lines that do not affect the initial data, which can then come from the cache. */
   readonly runtimeSettings?: readonly string[] | undefined;
+  /** Additional environment variables of the server. */
+  readonly env?: Readonly<Record<string, string>> | undefined;
   /** A file to create in the data directory before the first start. */
   readonly dataFile?: { readonly name: string; readonly text: string } | undefined;
 }
@@ -162,7 +164,7 @@ class PrivateMariadb implements MariadbServer {
       command: this.#program,
       args: [`--defaults-file=${file}`],
       cwd: this.#directory.path,
-      env: { ...this.#shim?.env, TZ: this.#options.timeZone ?? "UTC" },
+      env: { ...this.#options.env, ...this.#shim?.env, TZ: this.#options.timeZone ?? "UTC" },
       ready: () => this.#answers(),
     });
   }

@@ -102,6 +102,12 @@ export interface StoreEvents {
    * operation and it also renewed the request: `lease` then counts from before the operation was sent.
    */
   granted(requestId: string, token: bigint, lease?: Lease): void;
+  /**
+   * A read has shown that the request is granted, but a crash of the store could still undo that. The engine renews it
+   * before the caller receives the lock. It is like `check`, except that the renewal has a holder's priority.
+   * @internal
+   */
+  confirm?(requestId: string): void;
   /** The request's state may have changed; the engine renews it now. */
   check(requestId: string): void;
   /** Notifications may have been lost, for example during a reconnect; the engine renews every request. */

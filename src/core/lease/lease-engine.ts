@@ -68,6 +68,10 @@ export class LeaseEngine implements Engine {
         const request = requests.get(requestId);
         if (request instanceof PendingRequest) request.granted(token, lease);
       },
+      confirm: (requestId) => {
+        const request = requests.get(requestId);
+        if (request instanceof PendingRequest) request.confirm();
+      },
       check: (requestId) => requests.get(requestId)?.check(),
       checkAll: () => {
         for (const request of requests.values()) request.check();

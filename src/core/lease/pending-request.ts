@@ -174,6 +174,12 @@ export class PendingRequest implements Delivery {
     else this.check();
   }
 
+  /** A wake-up for a grant that may not be durable. Only the reply to a renewal can deliver it. */
+  confirm(): void {
+    if (this.#state === "waiting") this.#enter("confirming");
+    this.check();
+  }
+
   /** Renews the request and reads its state. */
   check(): void {
     if (this.#state === "ended") return;

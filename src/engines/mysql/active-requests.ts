@@ -57,7 +57,7 @@ export class Requests extends SqlRequests<QueueState> {
       connect: (controller) => commands.openSession(controller),
       isOurs: (lock) => commands.holds(lock),
       poll: (waiters) => void this.poll(waiters, []).catch(() => {}),
-      granted: (rows) => this.reportGranted(rows),
+      granted: (rows) => this.#confirmGranted(rows),
       check: (requestId) => events.check(requestId),
     });
   }
@@ -156,20 +156,11 @@ export class Requests extends SqlRequests<QueueState> {
     return { state: "pending", ttlMs: pendingTtlMs, recheckMs, holder };
   }
 
-  /** Reports the grants that belong to this client. */
+  /** Reports the grants of a transaction that this client has committed. */
   reportGranted(rows: readonly Row[], except?: string): void {
     for (const row of rows) {
-      const requestId = text(row["request_id"]);
-      const token = tokenOf(row);
-      const request = this.all.get(requestId);
-      if (requestId === except || token === null || request === undefined) continue;
-      if (!this.#commands.awaitsReplica) this.granted(requestId, token);
-      else {
-        // Another session's grant can be visible before a replica has it. The waiter's own commit covers all earlier
-        // ones.
-        this.held(requestId, token, request.ttlMs);
-        this.#events.check(requestId);
-      }
+      const [requestId, token] = [text(row["request_id"]), tokenOf(row)];
+      if (requestId !== except && token !== null) this.granted(requestId, token);
     }
   }
 
@@ -204,6 +195,21 @@ export class Requests extends SqlRequests<QueueState> {
     this.#listener.close();
   }
 
+  /**
+   * Has the waiters renew the grants that a read has shown. InnoDB makes a commit visible before it is on disk, or on a
+   * semi-synchronous replica, so a crash could still undo it. The renewal's own commit covers all earlier ones.
+   */
+  #confirmGranted(rows: readonly Row[]): void {
+    for (const row of rows) {
+      const [requestId, token] = [text(row["request_id"]), tokenOf(row)];
+      const request = this.all.get(requestId);
+      if (token === null || request === undefined) continue;
+      this.held(requestId, token, request.ttlMs);
+      if (this.#events.confirm === undefined) this.#events.check(requestId);
+      else this.#events.confirm(requestId);
+    }
+  }
+
   #expectRelease(requestId: string | undefined): void {
     if (requestId !== undefined) this.all.get(requestId)?.session?.nextToRelease.add(requestId);
   }
@@ -227,7 +233,7 @@ export class Requests extends SqlRequests<QueueState> {
     try {
       const results = await this.#commands.send(build, { priority: holders.length > 0 ? "renewal" : "keep-alive" });
       const idsOf = (result: string): string[] => rowsOf(results, result).map((row) => text(row["request_id"]));
-      this.reportGranted(rowsOf(results, "granted"));
+      this.#confirmGranted(rowsOf(results, "granted"));
       const held = new Set(idsOf("held"));
       const lost = [...holders.filter((each) => !held.has(each)), ...idsOf("loss")];
       return { granted: new Set(idsOf("granted")), lost, minHoldEnds: minHoldEnds(results) };

@@ -9,7 +9,7 @@ import type { Connector } from "./connector.ts";
 import { classify, isConflict, isLostRace, toError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { bytes, lockedNames } from "./replies.ts";
-import { awaitsReplica, checkAcknowledged, READ_SEMI_SYNC, supportsSemiSync } from "./semi-sync.ts";
+import { checkAcknowledged, READ_SEMI_SYNC, supportsSemiSync } from "./semi-sync.ts";
 import type { ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
 import {
@@ -67,7 +67,6 @@ export class Commands {
   readonly #connector: Connector;
   readonly #pool: SqlPool<Session, Command, readonly Result[]>;
   readonly #abandoned: AbandonedSessions | undefined;
-  #awaitsReplica = false;
 
   constructor(
     options: ResolvedOptions,
@@ -116,11 +115,6 @@ export class Commands {
       isLostRace,
       toError,
     });
-  }
-
-  /** Whether the server waited for a semi-synchronous replica at this client's latest commit. */
-  get awaitsReplica(): boolean {
-    return this.#awaitsReplica;
   }
 
   /** Opens a session outside the pool. Aborting `controller` destroys it. */
@@ -218,7 +212,6 @@ export class Commands {
     if (isChecked) {
       const findings = checkAcknowledged(session, results.slice(-1));
       if (!this.#connector.isGuarded) this.#connector.report(findings);
-      this.#awaitsReplica = awaitsReplica(session);
     }
     const first = packets.indexOf(sent);
     return results.slice(first, first + sent.statements);

@@ -67,7 +67,8 @@ export const DRIVERS = {
 export async function openStore(t, driver, options) {
   const store = driver.store({ commandTimeoutMs: 60_000, ...options });
   const [granted, checked] = [new Set(), []];
-  await store.open({ granted: (id) => granted.add(id), check: (id) => checked.push(id), checkAll: () => {} });
+  const noteGrant = (id) => granted.add(id);
+  await store.open({ granted: noteGrant, confirm: noteGrant, check: (id) => checked.push(id), checkAll: () => {} });
   t.after(() => store.close());
   return { store, granted, checked };
 }

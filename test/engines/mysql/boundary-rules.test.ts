@@ -214,6 +214,28 @@ test("a handoff wakes the next waiter only once it has granted it", async (t) =>
   }
 });
 
+test("a transaction does not report a grant that a later one has made at the same position", async (t) => {
+  for (const [operation, id] of [
+    ["release", "x1"],
+    ["request", "x3"],
+  ]) {
+    const { query, run } = await stage(t);
+    await run("request", "x1", { ttlMs: 1, pendingTtlMs: 1 });
+    await run("request", "x2");
+    nowMs += 1;
+    const { sql } = packet(operation, {
+      ...requestValues(leaseRequest("x", { requestId: id })),
+      wakeup_lock: id,
+      keep: 1,
+    });
+    const [transaction, report] = sql.split("COMMIT;");
+    await query(`${transaction}COMMIT`);
+    assert.deepEqual(idsOf(await query(report)), ["x2"]);
+    await query("UPDATE holdfast_requests SET request_id = 'x4', token = token + 1 WHERE request_id = 'x2'");
+    assert.deepEqual(await query(report), []);
+  }
+});
+
 test("the checkpoint stays valid while requests come and go, and only a weight's departure is reported", async (t) => {
   const { query, run } = await stage(t);
   for (const [operation, id, terms, holders, results] of [

@@ -45,7 +45,7 @@ test("waiters for many names share few connections, also when they give up and r
   assert.equal((await counter(await server(), "Connections")) - before, 3);
   await Promise.all(held.map((each) => holder.store.release(each.name, each.requestId, 0n)));
   await clock.advance(25);
-  await eventually(60_000, "all grants", () => new Set([...granted.keys(), ...checked]).size === 30);
+  await eventually(60_000, "all grants", () => new Set([...granted, ...checked]).size === 30);
   await Promise.all(waiters.map((each) => store.withdraw(each.name, each.requestId)));
 });
 

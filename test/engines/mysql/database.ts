@@ -40,7 +40,8 @@ export async function locksOn(
 
 export interface OpenStore {
   readonly store: LeaseStore;
-  readonly granted: Map<string, bigint>;
+  /** The requests whose grant the store has reported, including those that a renewal must confirm. */
+  readonly granted: Set<string>;
   readonly checked: string[];
   readonly events: StoreEvents;
 }
@@ -50,10 +51,11 @@ const firstSweeps = mock.method(Sweeper.prototype, "start");
 /** A store without the lease engine, after its first sweep. Its events are recorded. */
 export async function storeOn(t: TestContext, server: MariadbServer, options: MysqlOptions = {}): Promise<OpenStore> {
   const store = mysqlStore({ ...PATIENT, url: server.url, ...options });
-  const granted = new Map<string, bigint>();
+  const granted = new Set<string>();
   const checked: string[] = [];
   const events: StoreEvents = {
-    granted: (requestId, token) => granted.set(requestId, token),
+    granted: (requestId) => granted.add(requestId),
+    confirm: (requestId) => granted.add(requestId),
     check: (requestId) => checked.push(requestId),
     checkAll: () => {},
   };

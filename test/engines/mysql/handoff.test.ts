@@ -2,10 +2,14 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { LeaseRequest, LeaseStore } from "../../../src/core/contract/lease-store.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
+import { mysqlStore } from "../../../src/engines/mysql/index.ts";
+import { connect } from "../../../src/index.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 import { Session } from "../../../src/engines/mysql/session.ts";
 import { eventually, pause } from "../../../engine-kit/expect.ts";
 import { startPacketRelay } from "../../clients/sql/packet-relay.ts";
-import { age, ask, counter, database, openTransaction, quietStoreOn, rowLockWait } from "./database.ts";
+import { age, ask, counter, database, locksOn, openTransaction, quietStoreOn, rowLockWait } from "./database.ts";
 
 const server = database();
 
@@ -205,3 +209,20 @@ test("the renewal that confirms a grant omits the search of the queue, and still
   assert.deepEqual([pending.state, pending.recheckMs, gone.state], ["pending", 1, "gone"]);
   assert.ok(run.mock.calls.every(({ arguments: [{ sql }] }) => !sql.includes("follows_dead")));
 });
+
+for (const [path, waitingConnections] of Object.entries({ "a wake-up": 4, "a poll": 0 })) {
+  test(`a grant that ${path} has read is confirmed by a renewal, even if the waiter's lease is long enough`, async (t) => {
+    const running = await server();
+    const holder = await (await locksOn(t, running)).acquire(path);
+    const store = mysqlStore({ url: running.url, waitingConnections, commandTimeoutMs: 60_000 });
+    const locks = await connect(new LeaseEngine(store, systemClock), { ttlMs: 10_000 });
+    t.after(() => locks.close());
+    const waiter = locks.acquire(path);
+    await eventually(60_000, "the queue", async () => (await store.inspect(path)).length === 2);
+    const renew = t.mock.method(store, "renew");
+    await holder.release();
+    await waiter;
+    const answers = await Promise.all(renew.mock.calls.map(({ result }) => Promise.resolve(result)));
+    assert.ok(answers.flat().some(({ state }) => state === "held"));
+  });
+}

@@ -25,7 +25,8 @@ WHERE request_id = :request_id AND name = :name;
 
 COMMIT;
 
+-- The exact tokens exclude a grant of a later transaction, which may not be durable yet.
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID()
+WHERE name = :name AND position >= @first AND position <= @last_held AND token = LAST_INSERT_ID() + 1 + position - @first
 UNION ALL SELECT 'weighted-left', NULL, NULL FROM DUAL WHERE @weighted_left = 1
 UNION ALL SELECT 'dropped', NULL, NULL FROM DUAL WHERE @dropped > 0;

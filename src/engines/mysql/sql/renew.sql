@@ -1,5 +1,5 @@
--- Renews the requests that still exist, held or pending. A lease always grows, because a commit that changes no row would not
--- wait for a semi-synchronous replica.
+-- Renews the requests that still exist, held or pending. A lease always grows, because a commit that changes no row would wait
+-- neither for the disk nor for a semi-synchronous replica, and so could not confirm a grant.
 -- :names :name (see state.sql) :request_ids :ttl_us (for held ones) :pending_ttl_us :marker (replaces that of a waiter)
 -- Results: `holder`, those that hold their lock in the name's row; `request`, the state of the others. A request that is
 -- in neither has lost its lock or its place in the queue.

@@ -1,5 +1,5 @@
 -- Waits until a wake-up lock is free (its session released it or has ended), or for :seconds. Then reads which of its waiters
--- were granted. It never makes a grant.
+-- were granted. It never makes a grant, and one that it reads may not be durable yet.
 -- :name :wakeup_lock :seconds (an integer, because MySQL rounds) :request_ids
 -- Results: `wait`, with `woken` = 1 if the lock was free; `granted`.
 
