@@ -11,19 +11,19 @@ import {
   describeReport,
   describeTotals,
   finalRefusals,
-  hasPassed,
+  readAttempts,
   readReports,
   refusals,
   saveReport,
   type Report,
 } from "./release/report.ts";
-import { expectedMinutes, runCheck } from "./release/run-check.ts";
+import { expectedMinutes, remainingStages, runCheck } from "./release/run-check.ts";
 import type { StepAttempt } from "./release/run-step.ts";
 import { releaseStages, stepNames } from "./release/steps.ts";
 
 const HELP = `Usage: npm run release:check -- [OPTIONS] [WORD...]
-  WORD          try only the steps whose name has every word, such as: faults redis
-                A failure counts against the commit, but only a complete check allows publishing.
+Runs the steps that this commit has not passed yet. A failure is final for the commit.
+  WORD          run only the steps whose name has every word, such as: faults redis
   --keep-going  run the remaining steps after a failure
   --list        print the steps with their expected minutes, and run nothing
   --status      print this commit's reports and whether it may be published, and run nothing
@@ -67,6 +67,14 @@ function printDecision(): boolean {
 /** Returns whether every selected step has passed. */
 async function check(): Promise<boolean> {
   if (finalRefusals(records).length > 0) return printDecision();
+  const earlier = readAttempts(records);
+  const remaining = remainingStages(stages, earlier);
+  const passedCount = stages.flat().length - remaining.flat().length;
+  if (passedCount > 0) console.log(`Steps that this commit has already passed: ${passedCount}.`);
+  if (remaining.length === 0) {
+    printDecision();
+    return true;
+  }
   const files = stages.flat().flatMap(({ args }) => args.filter((arg) => !arg.startsWith("--")));
   const absent = files.filter((file) => !existsSync(file)).map((file) => `A step needs ${file}, which does not exist.`);
   const problems = [...missingPrerequisites(), ...absent];
@@ -86,12 +94,13 @@ async function check(): Promise<boolean> {
 
   mkdirSync(directory, { recursive: true });
   console.log(
-    `This should take ${Math.ceil(expectedMinutes(stages))} minutes. The report and logs go to ${directory}.`,
+    `This should take ${Math.ceil(expectedMinutes(remaining))} minutes. The report and logs go to ${directory}.`,
   );
-  await runCheck(stages, { directory, signal: interruption.signal, keepGoing: values["keep-going"], onAttempt });
+  const keepGoing = values["keep-going"];
+  await runCheck(stages, { directory, signal: interruption.signal, earlier, keepGoing, onAttempt });
   console.log(describeTotals(report));
   printDecision();
-  return stages.flat().every(({ name }) => hasPassed(name, report));
+  return remainingStages(remaining, report.attempts).length === 0;
 }
 
 if (values.list) printSteps();

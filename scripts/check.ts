@@ -1,7 +1,8 @@
 /**
  * `npm run check`: the type, lint, format and package checks, and the tests. The tests start as soon as the package is
  * built, and the other checks use the CPU time that they leave idle. The last line is the tests' count, in which
- * every other failed step is one more failure. `--results FILE` also records the results for the release check.
+ * every other failed step is one more failure. `--results FILE` also records the results for the release check, and
+ * `--shard I/N` runs one part of the tests. Only the first part includes the other checks.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { constants, setPriority } from "node:os";
@@ -14,7 +15,8 @@ import { recordFindings } from "./release/findings.ts";
 
 const TEST_COUNTS = /^(\d+) passed, (\d+) failed, (\d+) skipped$/;
 
-const { results } = parseArgs({ options: { results: { type: "string" } } }).values;
+const options = { results: { type: "string" }, shard: { type: "string", default: "1/1" } } as const;
+const { results, shard } = parseArgs({ options }).values;
 
 // The compiler, the type-aware linter, esbuild and some servers are Go programs. This trades memory for fewer collections.
 process.env["GOGC"] ??= "400";
@@ -42,8 +44,8 @@ async function runCheck(script: string): Promise<boolean> {
 /** Prints all output except the closing count, which it returns. */
 async function runTests(): Promise<{ passed: boolean; counts: string }> {
   const env = { ...process.env, HOLDFAST_BUILT: "1" };
-  const flags = results === undefined ? [] : ["--", `--results=${results}`];
-  const child = spawn(...npmCommand(["test", ...flags]), { stdio: ["inherit", "pipe", "inherit"], env });
+  const flags = [`--shard=${shard}`, "--record-times", ...(results === undefined ? [] : [`--results=${results}`])];
+  const child = spawn(...npmCommand(["test", "--", ...flags]), { stdio: ["inherit", "pipe", "inherit"], env });
   let counts = "";
   createInterface(child.stdout).on("line", (line) => {
     if (counts !== "") console.log(counts);
@@ -53,14 +55,20 @@ async function runTests(): Promise<{ passed: boolean; counts: string }> {
   return { passed: await succeeds(child), counts };
 }
 
-const checks = new Map(["types", "lint:code"].map((script) => [script, runCheck(script)]));
+const checks = new Map<string, Promise<boolean>>();
+function startCheck(script: string): void {
+  if (shard.startsWith("1/")) checks.set(script, runCheck(script));
+}
+
+startCheck("types");
+startCheck("lint:code");
 const tarball = await packTarball();
 // Packing rewrites package.json, which the format check reads.
-checks.set("lint:format", runCheck("lint:format"));
+startCheck("lint:format");
 let tests = { passed: false, counts: "" };
 if (tarball !== undefined) {
   process.env["HOLDFAST_TARBALL"] = tarball;
-  checks.set("package", runCheck("package"));
+  startCheck("package");
   tests = await runTests();
 }
 const failed = tests.passed ? [] : [tarball === undefined ? "build" : "test"];

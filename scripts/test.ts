@@ -11,20 +11,21 @@
  *   npm test -- --repeat 30 lease   each selected file 30 times
  *   npm test -- --stall lease       pause each test process at random, for up to half a second
  *   npm test -- --list              print the files without running them
- *   npm test -- --all --for-release only the long files of the release check
+ *   npm test -- --record-times      also write each file's CPU time to .runtimes/cpu-times.json
  *   npm test -- --results FILE      also append structured results to FILE, for the release check
  *   npm test -- --runtime 22.13.0   build and test with another Node version, installed into .runtimes on first use
  *
  * A test whose server or operating-system facility is missing is skipped, or fails with `CI` or `--results`.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, globSync } from "node:fs";
+import { globSync } from "node:fs";
 import { join, resolve, sep } from "node:path";
 import { parseArgs } from "node:util";
 import { installPackage } from "../servers/npm.ts";
 import { fillCompileCache } from "./compile-cache.ts";
 import { recordFindings } from "./release/findings.ts";
 import { affectedWords, changedSince } from "./test-runner/affected.ts";
+import { byCpuTime, recordCpuTimes } from "./test-runner/cpu-times.ts";
 import { describeLoad } from "./test-runner/machine-load.ts";
 import { INJECT_STALLS, LOW_PRIORITY, UNTRACKED_PROMISES } from "./test-runner/node-flags.ts";
 import { failRecurringRetries } from "./test-runner/recurring-retries.ts";
@@ -32,8 +33,6 @@ import { isLong, runFile, type Outcome } from "./test-runner/run-file.ts";
 import { schedule } from "./test-runner/schedule.ts";
 import { counts, findingsOf, summary } from "./test-runner/summary.ts";
 
-const SLOW_FILES =
-  /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|jobs\/year-|fence\/atomicity|engine-kit\/retries/;
 const FAST_FILES =
   /^test\/(core|jobs(?!\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory(-loss)?|web-locks)\./;
 /** Simulations, models, compilers and checks of histories. They use no server, and no real timer decides their result. */
@@ -50,35 +49,6 @@ const SOLITARY_FILES = [
   "test/faults/verdicts-long.test.ts",
   "test/scenarios/service-drill-long.test.ts",
 ];
-/** The long files that every release must pass. The others belong to the soak. */
-const RELEASE_FILES = [
-  // The topologies of production.
-  "test/conformance/mongodb-replica-set-long.test.ts",
-  "test/conformance/postgres-pgbouncer-long.test.ts",
-  "test/conformance/redis-cluster-long.test.ts",
-  "test/conformance/redis-sentinel-long.test.ts",
-  "test/conformance/zookeeper-ensemble-long.test.ts",
-  // Failovers with default settings.
-  "test/engines/mysql/recovery-long.test.ts",
-  "test/engines/postgres/recovery-long.test.ts",
-  "test/engines/redis/recovery-long.test.ts",
-  // Mutual exclusion beyond the lock protocol.
-  "test/cli/run-deadline-long.test.ts",
-  "test/fence/orms-long.test.ts",
-  // The properties of schedules, transactions and outages, with more programs than in the gate.
-  "test/jobs/schedule-properties-long.test.ts",
-  "test/fence/atomicity-long.test.ts",
-  "test/simulation/outages-long.test.ts",
-  // Regression tests for an orphaned lock, a lost lock and two holders.
-  "test/connection/packet-loss-long.test.ts",
-  "test/engines/postgres/pglite-long.test.ts",
-  "test/engines/zookeeper/lagging-follower-long.test.ts",
-  // The manual's service, publishing and installation.
-  "test/docs/service-long.test.ts",
-  "test/integrations/nest-cron-long.test.ts",
-  "test/consumers/install-long.test.ts",
-  "test/release/rehearsal-long.test.ts",
-];
 /** Fixed, so that a change does not fail for a rare defect that predates it. `--all` draws a new seed. */
 const DEFAULT_SEED = 1;
 
@@ -87,13 +57,13 @@ const { values, positionals } = parseArgs({
   options: {
     all: { type: "boolean", default: false },
     fast: { type: "boolean", default: false },
-    "for-release": { type: "boolean", default: false },
     list: { type: "boolean", default: false },
     since: { type: "string" },
     shard: { type: "string", default: "1/1" },
     jobs: { type: "string" },
     repeat: { type: "string", default: "1" },
     stall: { type: "boolean", default: false },
+    "record-times": { type: "boolean", default: false },
     runtime: { type: "string" },
     results: { type: "string" },
   },
@@ -114,10 +84,9 @@ function matches(file: string, word: string): boolean {
   return parts(file).includes(parts(word));
 }
 
-/** The slowest files start first, so that the others fill the gaps. Files that never wait keep the CPUs busy at the end. */
-function rank(file: string): number {
-  if (FAST_FILES.test(file)) return 2;
-  return SLOW_FILES.test(file) ? 0 : 1;
+/** The most expensive files start first, so that the others fill the gaps. Files that never wait keep the CPUs busy at the end. */
+function startOrder(a: string, b: string): number {
+  return Number(FAST_FILES.test(a)) - Number(FAST_FILES.test(b)) || byCpuTime(a, b) || a.localeCompare(b);
 }
 
 function matchingFiles(): string[] {
@@ -128,10 +97,9 @@ function matchingFiles(): string[] {
       // test/consumers runs these against the packed package.
       .filter((file) => !file.startsWith("test/consumers/programs/"))
       .filter((file) => !values.fast || FAST_FILES.test(file))
-      .filter((file) => !values["for-release"] || RELEASE_FILES.includes(file))
       .filter((file) => positionals.length === 0 || positionals.some((word) => matches(file, word)))
       .filter((file) => affected?.some((word) => matches(file, word)) ?? true)
-      .sort((a, b) => rank(a) - rank(b) || a.localeCompare(b))
+      .sort(startOrder)
   );
 }
 
@@ -201,6 +169,7 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
     runsAlone: values.all && SOLITARY_FILES.includes(path),
   }));
   await schedule(planned, runAndReport, values.jobs === undefined ? undefined : Number(values.jobs));
+  if (values["record-times"]) recordCpuTimes(outcomes);
   // Injected stalls recur by design.
   const judged = values.stall ? outcomes : failRecurringRetries(outcomes);
   for (const [index, { file, failures }] of judged.entries()) {
@@ -218,14 +187,12 @@ for (const flag of ["jobs", "repeat"] as const) {
 }
 const [shard = 0, shards = 0] = /^\d+\/\d+$/.test(values.shard) ? values.shard.split("/").map(Number) : [];
 if (shard < 1 || shard > shards) usage(`--shard must be I/N with I between 1 and N; received ${values.shard}.`);
-const missing = values["for-release"] ? RELEASE_FILES.filter((file) => !existsSync(file)) : [];
-if (missing.length > 0) usage(`RELEASE_FILES names files that do not exist: ${missing.join(", ")}.`);
 const matching = matchingFiles();
 const selected = matching.filter((file) => values.all || !isLong(file));
 const omitted = matching.filter((file) => !selected.includes(file));
 if ((positionals.length > 0 || values.since !== undefined) && omitted.length > 0)
   console.error(`Long test files not selected: ${omitted.length}. Add --all to run them.`);
-// The slow files come first, so each shard gets an equal number of them.
+// The files are ordered by cost, so the shards get similar shares.
 const files = selected.filter((_, index) => index % shards === shard - 1);
 if (files.length === 0) usage(`No test file matches ${process.argv.slice(2).join(" ")}.`);
 const runs = Array.from({ length: Number(values.repeat) }, () => files).flat();

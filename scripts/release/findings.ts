@@ -16,7 +16,9 @@ export interface Finding {
 
 /** Does nothing without a `path`. Call it as soon as a result is known, so that a later hang cannot hide a failure. */
 export function recordFindings(path: string | undefined, findings: readonly Finding[]): void {
-  if (path !== undefined) appendFileSync(path, findings.map((finding) => `${JSON.stringify(finding)}\n`).join(""));
+  if (path === undefined) return;
+  // Flushed, so that a crash of the machine cannot erase a failure.
+  appendFileSync(path, findings.map((finding) => `${JSON.stringify(finding)}\n`).join(""), { flush: true });
 }
 
 export function readFindings(path: string): Finding[] {

@@ -13,14 +13,14 @@ export interface Report {
   readonly machine: string;
   readonly startedAt: string;
   readonly seconds: number;
-  /** The name of every step of the check, including those that did not run. */
+  /** The name of every step of the check, including those that did not run or had already passed. */
   readonly steps: readonly string[];
   readonly attempts: readonly StepAttempt[];
 }
 
 export function saveReport(directory: string, report: Report): void {
   const path = join(directory, "report");
-  writeFileSync(path, JSON.stringify(report, null, 2));
+  writeFileSync(path, JSON.stringify(report, null, 2), { flush: true });
   renameSync(path, `${path}.json`);
   writeFileSync(`${path}.txt`, `${describeReport(report)}\n`);
 }
@@ -31,6 +31,11 @@ export function readReports(records: string): Report[] {
     .map((file) => JSON.parse(readFileSync(join(records, file), "utf8")) as Report)
     .filter(({ commit }) => commit === basename(records))
     .toSorted((left, right) => left.startedAt.localeCompare(right.startedAt));
+}
+
+/** The attempts of every check of the commit, oldest first. */
+export function readAttempts(records: string): StepAttempt[] {
+  return readReports(records).flatMap(({ attempts }) => attempts);
 }
 
 /**
@@ -53,16 +58,20 @@ function blockedBranches(cwd: string): string[] {
   return branches.filter((branch) => git("ls-tree", branch, BLOCKERS) !== "");
 }
 
-/** Empty if the commit may be published. The steps of different checks do not add up. */
+/**
+ * Empty if the commit may be published. The steps of separate checks add up, which hides nothing: the commit determines
+ * the seeds, and a failure is final.
+ */
 export function refusals(records: string, steps: readonly string[], checkout: string = "."): string[] {
   const final = finalRefusals(records, checkout);
   if (final.length > 0) return final;
-  const isComplete = readReports(records).some((report) => steps.every((step) => hasPassed(step, report)));
-  return isComplete ? [] : ["no check of this commit has passed every step"];
+  const attempts = readAttempts(records);
+  const remaining = steps.filter((step) => !hasPassed(step, attempts));
+  return remaining.length === 0 ? [] : [`no check of this commit has passed these steps: ${remaining.join(", ")}`];
 }
 
-export function hasPassed(step: string, { attempts }: Report): boolean {
-  return attempts.findLast((attempt) => attempt.step === step)?.verdict === "passed";
+export function hasPassed(step: string, attempts: readonly StepAttempt[]): boolean {
+  return attempts.some((attempt) => attempt.step === step && attempt.verdict === "passed");
 }
 
 export function describeAttempt({ step, isRepetition, command, verdict, findings, seconds, log }: StepAttempt): string {
@@ -76,7 +85,7 @@ export function describeAttempt({ step, isRepetition, command, verdict, findings
 
 export function describeTotals(report: Report): string {
   const { steps, attempts, seconds } = report;
-  const passed = steps.filter((step) => hasPassed(step, report));
+  const passed = steps.filter((step) => hasPassed(step, attempts));
   const failed = attempts.filter(({ verdict }) => verdict === "failed");
   const repeated = attempts.filter(({ isRepetition }) => isRepetition);
   const counts = `${passed.length} of ${steps.length} steps passed, ${failed.length} failed, ${repeated.length} repeated`;

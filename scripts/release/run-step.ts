@@ -1,7 +1,7 @@
 /** Runs one step of the release check, and decides its verdict from the findings that it records. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, openSync, writeFileSync } from "node:fs";
+import { closeSync, openSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { readFindings, recordFindings, type Finding } from "./findings.ts";
 
@@ -57,8 +57,8 @@ export async function runStep(step: Step, context: StepContext, isRepetition: bo
   if (isRepetition && verdictOf(findings) === "inconclusive")
     findings.push({ kind: "failed", text: `${step.name} was inconclusive twice` });
   // Later checks of this commit read the file. It must have the runner's findings, and none that stopping the step caused.
-  writeFileSync(results, "");
-  recordFindings(results, findings);
+  recordFindings(`${path}.new`, findings);
+  renameSync(`${path}.new`, results);
 
   const variables = Object.entries(step.env ?? {}).map(([name, value]) => `${name}=${value}`);
   const command = [...variables, "node", ...step.args].join(" ");

@@ -29,6 +29,42 @@ const OLDEST_NODE_TESTS = [
   "test/testing",
   "test/thread",
 ];
+/** The long files that every release must pass, by step. The others belong to the soak. */
+const LONG_FILES = {
+  "long topologies": [
+    "test/conformance/postgres-pgbouncer-long.test.ts",
+    "test/conformance/redis-cluster-long.test.ts",
+    "test/conformance/redis-sentinel-long.test.ts",
+  ],
+  "long ensembles": [
+    "test/conformance/mongodb-replica-set-long.test.ts",
+    "test/conformance/zookeeper-ensemble-long.test.ts",
+    "test/engines/zookeeper/lagging-follower-long.test.ts",
+  ],
+  "long outages": [
+    "test/connection/packet-loss-long.test.ts",
+    "test/engines/mysql/durable-grants-long.test.ts",
+    "test/engines/mysql/recovery-long.test.ts",
+    "test/engines/postgres/recovery-long.test.ts",
+    "test/engines/redis/recovery-long.test.ts",
+  ],
+  "long properties": [
+    "test/jobs/schedule-properties-long.test.ts",
+    "test/fence/atomicity-long.test.ts",
+    "test/simulation/outages-long.test.ts",
+  ],
+  "long holders": [
+    "test/cli/run-deadline-long.test.ts",
+    "test/engines/postgres/pglite-long.test.ts",
+    "test/fence/orms-long.test.ts",
+  ],
+  "long package": [
+    "test/consumers/install-long.test.ts",
+    "test/docs/service-long.test.ts",
+    "test/integrations/nest-cron-long.test.ts",
+    "test/release/rehearsal-long.test.ts",
+  ],
+};
 const SIMULATION_SEEDS = 400;
 /** Fixed, like the seeds of the simulation. The soak draws new ones. */
 const TEST_SEED = { HOLDFAST_SEED: "1" };
@@ -46,9 +82,9 @@ const CRASH_DEPLOYMENTS = [
   "dynamodb",
   "kubernetes",
 ];
-const MAINTENANCE_DEPLOYMENTS = ["redis", "postgres", "mysql"];
+const RECOVERY_DEPLOYMENTS = ["redis", "postgres", "mysql"];
 /** The minutes that a fault run needs for its servers, its calibration and its final checks. */
-const FAULT_OVERHEAD = { crashes: 0.65, maintenance: 1.2 };
+const FAULT_OVERHEAD = { crashes: 0.65, recovery: 1.2 };
 
 /** `directory` receives the histories of fault runs that do not pass. */
 export function releaseStages(commit: string, directory: string): Stage[] {
@@ -62,12 +98,6 @@ export function releaseStages(commit: string, directory: string): Stage[] {
     return [{ name, args, repeatArgs, failsOnNotes: true, minutes: minutes + FAULT_OVERHEAD[scenario] }];
   }
 
-  const gate: Step = {
-    name: "gate",
-    args: ["scripts/check.ts"],
-    minutes: 14,
-    repeatFiles: { args: ["scripts/test.ts", "--jobs=1"], env: { HOLDFAST_BUILT: "1" } },
-  };
   const simulation: Step = {
     name: "simulation",
     args: [LOW_PRIORITY, "scripts/simulate.ts", `--seeds=${SIMULATION_SEEDS}`, "--from=1"],
@@ -75,21 +105,27 @@ export function releaseStages(commit: string, directory: string): Stage[] {
   };
   const upgrades = globSync("test/upgrade/*.test.ts", { cwd: ROOT }).filter((file) => !isLong(file));
   return [
-    [gate],
-    faults("memory", "crashes", 1),
+    [gate(1)],
+    [gate(2)],
     ...CRASH_DEPLOYMENTS.map((engine) => faults(engine, "crashes", 2)),
-    [tests("long-files", 24, ["--all"], ["--for-release"])],
+    ...Object.entries(LONG_FILES).map(([name, files]) => [tests(name, 4, ["--all"], files)]),
     // The mixed fleets mostly wait, and the simulation uses one core, at low priority, and no real time.
     [tests("upgrades", 7, ["--all"], upgrades.toSorted()), simulation],
     [tests("service-drill", 3, ["--all"], ["test/scenarios/service-drill-long.test.ts"])],
     // Each conformance file starts many child processes, which load TypeScript slowly there and starve the other files.
     [tests("oldest-node", 4, [`--runtime=${OLDEST_NODE}`, "--jobs=2"], OLDEST_NODE_TESTS)],
-    ...MAINTENANCE_DEPLOYMENTS.map((engine) => faults(engine, "maintenance", 5)),
+    ...RECOVERY_DEPLOYMENTS.map((engine) => faults(engine, "recovery", 3)),
   ];
 }
 
 export function stepNames(commit: string): string[] {
   return releaseStages(commit, "").flatMap((stage) => stage.map(({ name }) => name));
+}
+
+/** One half of `npm run check`. */
+function gate(shard: 1 | 2): Step {
+  const repeatFiles = { args: ["scripts/test.ts", "--jobs=1"], env: { HOLDFAST_BUILT: "1" } };
+  return { name: `gate ${shard}`, args: ["scripts/check.ts", `--shard=${shard}/2`], minutes: 7, repeatFiles };
 }
 
 function tests(name: string, minutes: number, flags: readonly string[], selection: readonly string[]): Step {

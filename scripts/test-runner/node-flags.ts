@@ -1,4 +1,4 @@
-/** Flags that reduce the CPU time of test processes. Tests also pass without them, as in `node FILE.test.ts`. */
+/** Flags that reduce and measure the CPU time of test processes. Tests also pass without them, as in `node FILE.test.ts`. */
 import { join } from "node:path";
 
 /** Module hooks differ between major versions. */
@@ -11,6 +11,7 @@ export const NODE_FLAGS: readonly string[] = process.version.startsWith(TUNED_VE
       // The CPUs are busy with other test files, so helper threads would only add coordination.
       "--single-threaded-gc",
       `--require=${join(import.meta.dirname, "resolve-source.ts")}`,
+      `--require=${join(import.meta.dirname, "print-cpu-time.ts")}`,
     ]
   : [];
 

@@ -7,6 +7,7 @@ import { spec, type TestEvent } from "node:test/reporters";
 import { isTimeoutFailure } from "../../engine-kit/timeout-failure.ts";
 import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
+import { parseCpuSeconds } from "./cpu-times.ts";
 import { hiddenFailures } from "./hidden-failures.ts";
 import { NODE_FLAGS } from "./node-flags.ts";
 import { parseOmissions } from "./omissions.ts";
@@ -55,6 +56,8 @@ export interface Outcome {
   readonly circumstances: readonly string[];
   readonly report: string;
   readonly seconds: number;
+  /** Undefined if the process has not printed it. */
+  readonly cpuSeconds: number | undefined;
 }
 
 export function isLong(file: string): boolean {
@@ -104,9 +107,7 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
     hasWrongResult ||= hidden.length > 0;
   }
   const report = await text(Readable.from(events).pipe(new spec()));
-  const omissions = parseOmissions(
-    events.map(({ type, data }) => (type === "test:stdout" ? data.message : "")).join(""),
-  );
+  const output = events.map(({ type, data }) => (type === "test:stdout" ? data.message : "")).join("");
   const seconds = Math.ceil((performance.now() - startMs) / 1_000);
   return {
     file,
@@ -115,10 +116,11 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
     hasWrongResult,
     skips,
     retries,
-    omissions,
+    omissions: parseOmissions(output),
     circumstances: [...circumstances],
     report,
     seconds,
+    cpuSeconds: parseCpuSeconds(output),
   };
 }
 

@@ -1,13 +1,13 @@
 /** What the release check repeats, what it reports, and what stops a release. The steps are small programs. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { basename, join } from "node:path";
 import { test } from "node:test";
 import { eventually } from "../../engine-kit/expect.ts";
-import { describeReport, finalRefusals, refusals, saveReport } from "../../scripts/release/report.ts";
+import { describeReport, finalRefusals, readAttempts, refusals, saveReport } from "../../scripts/release/report.ts";
 import { expectedMinutes, runCheck } from "../../scripts/release/run-check.ts";
 import { releaseStages, stepNames } from "../../scripts/release/steps.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
@@ -22,7 +22,7 @@ const PRELUDE = `
   const end = (kind, text, file) => { record(kind, text, file); record("summary"); process.exit(1); };
   const hang = () => setInterval(() => {}, 1000);`;
 const PASSES = `record("summary")`;
-const NOT_PASSED = ["no check of this commit has passed every step"];
+const notPassed = (steps) => [`no check of this commit has passed these steps: ${steps}`];
 
 const { path: programs } = await temporaryDirectory("steps");
 let count = 0;
@@ -33,6 +33,10 @@ function step(name, source, options = {}) {
   return { name, args: [program], minutes: 1.65, ...options };
 }
 
+function git(cwd, ...args) {
+  execFileSync("git", ["-c", "user.name=owner", "-c", "user.email=owner@localhost", ...args], { cwd, stdio: "ignore" });
+}
+
 /** Checks the commit whose directory is `records`, or a new one. */
 async function check(stages, { records, signal = new AbortController().signal, keepGoing = false } = {}) {
   records ??= (await temporaryDirectory("records")).path;
@@ -40,7 +44,8 @@ async function check(stages, { records, signal = new AbortController().signal, k
   mkdirSync(directory);
   const steps = stages.flat().map(({ name }) => name);
   const report = { commit: basename(records), startedAt: "", seconds: 0, steps, attempts: [] };
-  await runCheck(stages, { directory, signal, keepGoing, onAttempt: (attempt) => report.attempts.push(attempt) });
+  const onAttempt = (attempt) => report.attempts.push(attempt);
+  await runCheck(stages, { directory, signal, earlier: readAttempts(records), keepGoing, onAttempt });
   saveReport(directory, report);
   const verdicts = report.attempts.map((attempt) => `${attempt.step} ${attempt.verdict}`);
   return { records, report, verdicts, refused: refusals(records, steps) };
@@ -142,20 +147,72 @@ test("an interruption also stops the processes that a step has started", { timeo
   t.after(() => socket.destroy());
   interruption.abort();
   await once(socket.resume(), "close");
-  assert.deepEqual((await checked).refused, NOT_PASSED);
+  assert.deepEqual((await checked).refused, notPassed("a"));
 });
 
-test("the steps of separate checks do not add up", async () => {
-  const { records } = await check([[step("a", PASSES)]]);
-  await check([[step("b", PASSES)]], { records });
-  assert.deepEqual(refusals(records, ["a", "b"]), NOT_PASSED);
+test("the steps of separate checks add up, and none that has passed runs again", async () => {
+  const [a, b, c] = ["a", "b", "c"].map((name) => step(name, PASSES));
+  const { records } = await check([[a]]);
+  assert.deepEqual(refusals(records, ["a", "b", "c"]), notPassed("b, c"));
+  const { verdicts, refused } = await check([[a, b], [c]], { records });
+  assert.deepEqual([verdicts, refused], [["b passed", "c passed"], []]);
+});
+
+test("an inconclusive attempt of an earlier check counts as the first", async () => {
+  const { path: records } = await temporaryDirectory("records");
+  const repeatFiles = { args: step("", `end("inconclusive", process.argv[2])`).args };
+  const stages = [[step("a", `end("inconclusive", "late", "x")`, { repeatFiles })]];
+  const [directory, interruption] = [join(records, "first"), new AbortController()];
+  mkdirSync(directory);
+  function onAttempt(attempt) {
+    saveReport(directory, { commit: basename(records), startedAt: "", seconds: 0, steps: [], attempts: [attempt] });
+    interruption.abort();
+  }
+  await runCheck(stages, { directory, signal: interruption.signal, earlier: [], keepGoing: false, onAttempt });
+  const { verdicts, refused, report } = await check(stages, { records });
+  assert.deepEqual([verdicts, refused], [["a failed"], ["failed: a was inconclusive twice"]]);
+  assert.equal(report.attempts[0].findings[0].text, "x");
+});
+
+test("after the command is killed, it resumes at the step that was running", async (t) => {
+  requireFacility("posix");
+  const { path: cwd } = await temporaryDirectory("checkout");
+  const [trace, pidFile] = [join(programs, "trace"), join(programs, "pid")];
+  const traced = (name, source) => [step(name, `fs.appendFileSync(${JSON.stringify(trace)}, "${name}"); ${source}`)];
+  const hangsOnce = `
+    const path = ${JSON.stringify(pidFile)};
+    if (fs.existsSync(path)) ${PASSES};
+    else { fs.writeFileSync(path + ".new", String(process.pid)); fs.renameSync(path + ".new", path); hang(); }`;
+  const stages = [traced("a", PASSES), traced("b", hangsOnce), traced("c", PASSES)];
+  // The real command, with these steps and without its requirements for the machine.
+  for (const path of ["scripts/check-release.ts", "scripts/usage.ts", "scripts/release"])
+    cpSync(path, join(cwd, path), { recursive: true });
+  for (const [path, text] of Object.entries({
+    "scripts/release/steps.ts": `export const releaseStages = () => ${JSON.stringify(stages)}, stepNames = () => ["a", "b", "c"];`,
+    "scripts/release/prerequisites.ts": "export const missingPrerequisites = () => [];",
+    "package.json": '{ "type": "module" }',
+    ".gitignore": ".runtimes",
+  }))
+    writeFileSync(join(cwd, path), text);
+  for (const args of [["init"], ["add", "."], ["commit", "--message=Checked"]]) git(cwd, ...args);
+
+  const command = [process.execPath, ["scripts/check-release.ts"], { cwd, encoding: "utf8" }];
+  const killed = spawn(...command);
+  t.after(() => killed.kill());
+  await eventually(30_000, "the second step", () => existsSync(pidFile));
+  killed.kill("SIGKILL");
+  await once(killed, "exit");
+  process.kill(Number(readFileSync(pidFile, "utf8")), "SIGKILL");
+  assert.match(execFileSync(...command), /already passed: 1\..* may be published/s);
+  assert.match(execFileSync(...command), /already passed: 3\.\n\S+ may be published/);
+  assert.equal(readFileSync(trace, "utf8"), "abbc");
 });
 
 test("the report of another commit does not count", async () => {
   const { records } = await check([[step("a", PASSES)]]);
   const { path: other } = await temporaryDirectory("records");
   cpSync(records, other, { recursive: true });
-  assert.deepEqual([refusals(records, ["a"]), refusals(other, ["a"])], [[], NOT_PASSED]);
+  assert.deepEqual([refusals(records, ["a"]), refusals(other, ["a"])], [[], notPassed("a")]);
 });
 
 test("an open safety violation blocks a commit that has passed", async () => {
@@ -170,17 +227,15 @@ test("an open safety violation blocks a commit that has passed", async () => {
 test("an open safety violation also blocks the earlier commits of its branch", async () => {
   const { records } = await check([[step("a", PASSES)]]);
   const { path: checkout } = await temporaryDirectory("checkout");
-  const author = ["-c", "user.name=owner", "-c", "user.email=owner@localhost"];
-  const git = (...args) => execFileSync("git", [...author, ...args], { cwd: checkout, stdio: "ignore" });
-  git("init", "--initial-branch=main");
-  git("commit", "--allow-empty", "--message=Checked");
+  git(checkout, "init", "--initial-branch=main");
+  git(checkout, "commit", "--allow-empty", "--message=Checked");
   mkdirSync(join(checkout, "internals"));
   writeFileSync(join(checkout, "internals/release-blockers.md"), "");
-  git("add", ".");
-  git("commit", "--message=Blocked");
-  git("checkout", "main~");
+  git(checkout, "add", ".");
+  git(checkout, "commit", "--message=Blocked");
+  git(checkout, "checkout", "main~");
   assert.match(refusals(records, ["a"], checkout).join(), /main lists an open safety violation/);
-  git("commit", "--allow-empty", "--message=Backport");
+  git(checkout, "commit", "--allow-empty", "--message=Backport");
   assert.deepEqual(refusals(records, ["a"], checkout), []);
 });
 
@@ -200,16 +255,28 @@ test("every attempt at a fault run has the same seed, and another commit has new
   assert.equal(new Set([...first, ...other]).size, 2 * first.length);
 });
 
-test("the check injects faults into every engine, and is planned for at most 100 minutes", () => {
-  const engines = stepNames("a").map((name) => /^faults ([a-z]+)\S* crashes$/.exec(name)?.[1]);
-  assert.deepEqual(
-    ENGINES.filter((engine) => !engines.includes(engine)),
-    [],
-  );
-  assert.ok(expectedMinutes(releaseStages("a", "")) <= 100);
+test("the check crashes every engine with a store, and makes each server with a pause lose its locks", () => {
+  const enginesIn = (scenario) =>
+    new Set(stepNames("a").flatMap((name) => new RegExp(`^faults ([a-z]+)\\S* ${scenario}$`).exec(name)?.[1] ?? []));
+  assert.deepEqual(new Set(ENGINES).difference(enginesIn("crashes")), new Set(["memory"]));
+  assert.deepEqual(enginesIn("recovery"), new Set(["redis", "postgres", "mysql"]));
 });
 
-test("the long files of the release exist", () => {
-  const listed = execFileSync(process.execPath, ["scripts/test.ts", "--all", "--for-release", "--list"]);
-  assert.match(String(listed), /^(test\/\S+-long\.test\.ts\n){5,20}$/);
+test("a step is planned for at most ten minutes, and the check for at most 100", () => {
+  const stages = releaseStages("a", "");
+  assert.deepEqual(
+    stages.flat().filter(({ minutes }) => minutes > 10),
+    [],
+  );
+  assert.ok(expectedMinutes(stages) <= 100);
+});
+
+test("the files that the steps name exist", () => {
+  const files = releaseStages("a", "")
+    .flat()
+    .flatMap(({ args }) => args.filter((arg) => !arg.startsWith("--")));
+  assert.deepEqual(
+    files.filter((file) => !existsSync(file)),
+    [],
+  );
 });

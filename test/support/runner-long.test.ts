@@ -1,13 +1,15 @@
 /** The test runner, run on small projects with known results. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { readFindings } from "../../scripts/release/findings.ts";
 import { affectedWords } from "../../scripts/test-runner/affected.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { requireFacility } from "../../servers/facilities.ts";
 
+const RUNNER = join(import.meta.dirname, "../../scripts/test.ts");
 const PRELUDE = `
 import assert from "node:assert/strict";
 import fs from "node:fs";
@@ -29,17 +31,13 @@ async function runProject(files: Record<string, string>, CI = "", flags = [], en
   writeFileSync(join(path, "package.json"), '{ "type": "module" }');
   for (const [name, source] of Object.entries(files))
     writeFileSync(join(path, `test/${name}.test.ts`), PRELUDE + source);
-  const { status, stdout } = spawnSync(
-    process.execPath,
-    [join(import.meta.dirname, "../../scripts/test.ts"), ...flags],
-    {
-      cwd: path,
-      env: { ...process.env, CI, NODE_TEST_CONTEXT: undefined, HOLDFAST_ALL: undefined, ...env },
-      encoding: "utf8",
-    },
-  );
+  const { status, stdout } = spawnSync(process.execPath, [RUNNER, ...flags], {
+    cwd: path,
+    env: { ...process.env, CI, NODE_TEST_CONTEXT: undefined, HOLDFAST_ALL: undefined, ...env },
+    encoding: "utf8",
+  });
   const [retries, counts] = stdout.trimEnd().split("\n").slice(-2);
-  return { status, stdout, retries, counts };
+  return { status, stdout, retries, counts, path };
 }
 
 test("only an unmet timing assumption that a stall explains is retried", async () => {
@@ -171,6 +169,24 @@ test("a simulation runs at the lowest priority, and its failure counts", async (
   const { status, stdout, counts } = await runProject({ "simulation/a": report });
   assert.deepEqual([status, counts], [1, "0 passed, 1 failed, 0 skipped"], stdout);
   assert.match(stdout, /priority 19/);
+});
+
+test("the recorded CPU time of a file includes its child processes, and orders later runs", async () => {
+  requireFacility("linux");
+  const work = "while (process.cpuUsage().user < 2e6);";
+  const forks = `
+    import { execFileSync } from "node:child_process";
+    const output = execFileSync(process.execPath, [...process.execArgv, "-e", "${work}"]);
+    test("the child prints nothing", () => assert.equal(String(output), ""));`;
+  const { status, stdout, path } = await runProject({ a: `test("a", () => {});`, b: forks }, "", ["--record-times"]);
+  assert.equal(status, 0, stdout);
+  const recorded = join(path, ".runtimes/cpu-times.json");
+  const times = JSON.parse(readFileSync(recorded, "utf8"));
+  assert.ok(times["test/b.test.ts"] >= 2, JSON.stringify(times));
+  const list = () => spawnSync(process.execPath, [RUNNER, "--list"], { cwd: path, encoding: "utf8" }).stdout;
+  assert.equal(list(), "test/a.test.ts\ntest/b.test.ts\n");
+  cpSync(recorded, join(path, "test/cpu-times.json"));
+  assert.equal(list(), "test/b.test.ts\ntest/a.test.ts\n");
 });
 
 test("the shards together run each file once", async () => {
