@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- [SECTION…] [--effort FACTOR] [--smoke] [--pages-only]`
+ * `npm run bench -- [SECTION…] [--effort FACTOR] [--previous COMMIT] [--smoke] [--pages-only]`
  *
  * Builds the package and measures the sections, by default all of them. After each one it saves the result in bench/results and
  * regenerates the pages and the charts. A section that fails, or whose control differs, keeps its earlier result.
@@ -23,6 +23,7 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     effort: { type: "string", default: "1" },
+    previous: { type: "string", default: PREVIOUS_RELEASE },
     smoke: { type: "boolean", default: false },
     "pages-only": { type: "boolean", default: false },
   },
@@ -30,7 +31,9 @@ const { values, positionals } = parseArgs({
 const known = Object.keys(SECTIONS);
 const effort = Number(values.effort);
 if (!positionals.every((name) => known.includes(name)) || !(effort >= 1 && effort <= 100)) {
-  console.error(`usage: npm run bench -- [${known.join("|")}]... [--effort FACTOR] [--smoke] [--pages-only]`);
+  console.error(
+    `usage: npm run bench -- [${known.join("|")}]... [--effort FACTOR] [--previous COMMIT] [--smoke] [--pages-only]`,
+  );
   process.exit(64);
 }
 const directory = values.smoke ? (await temporaryDirectory("bench-results")).path : RESULTS_DIRECTORY;
@@ -54,6 +57,7 @@ async function measure(section: string): Promise<boolean> {
         NODE_COMPILE_CACHE: join(ROOT, "node_modules/.cache/compile"),
         ...process.env,
         HOLDFAST_BENCH_EFFORT: String(effort),
+        HOLDFAST_BENCH_PREVIOUS: values.previous,
         HOLDFAST_BENCH_SMOKE: values.smoke ? "1" : "0",
       },
     },
@@ -77,7 +81,7 @@ if (!values.smoke && hasUncommittedSource()) {
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 if (process.env["HOLDFAST_BUILT"] !== "1")
   execFileSync(process.execPath, ["scripts/build.ts"], { cwd: ROOT, stdio: "inherit" });
-await buildRelease(PREVIOUS_RELEASE);
+await buildRelease(values.previous);
 
 const failed: string[] = [];
 for (const section of positionals.length > 0 ? positionals : known) {

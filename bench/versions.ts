@@ -26,7 +26,7 @@ export function versions(): Record<string, string> {
   const { version, devDependencies: own = {} } = manifest("../package.json");
   const peers = Object.entries(manifest("package.json").dependencies ?? {});
   return {
-    Holdfast: `${version} at commit ${git("rev-parse", "--short", "HEAD")}; the previous release is ${PREVIOUS_RELEASE}`,
+    Holdfast: `${version} at commit ${git("rev-parse", "--short", "HEAD")}; the previous release is ${previousCommit()}`,
     Servers: PACKAGES.map((name) => `${name} ${debianVersion(name)}`).join(", "),
     Drivers: CLIENTS.map((name) => `${name} ${own[name] ?? "unknown"}`).join(", "),
     Peers: peers
@@ -51,4 +51,9 @@ function manifest(file: string): Manifest {
 function debianVersion(name: string): string {
   const { status, stdout } = spawnSync("dpkg-query", ["-W", "-f", "${Version}", name], { encoding: "utf8" });
   return status === 0 ? stdout : "(not from a Debian package)";
+}
+
+/** The release to compare with. `--previous` selects another one. */
+export function previousCommit(): string {
+  return process.env["HOLDFAST_BENCH_PREVIOUS"] ?? PREVIOUS_RELEASE;
 }

@@ -7,7 +7,7 @@ import { cachedDirectory } from "../servers/cache.ts";
 import { UnavailableError } from "../servers/unavailable.ts";
 
 /** The release that must be able to share a store with this one. */
-export const PREVIOUS_RELEASE = "c58d52a";
+export const PREVIOUS_RELEASE = "dacad22";
 
 const ROOT = join(import.meta.dirname, "..");
 const run = promisify(execFile);

@@ -13,6 +13,7 @@ const SUITES = [
   "kubernetes",
   "fence",
   "jobs",
+  "markers",
   "mixed-fleet",
 ];
 const COLUMNS = [

@@ -1,9 +1,10 @@
 /** This release and the previous one, both as built. */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { buildRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import { buildRelease } from "../../scripts/releases.ts";
 import type * as Holdfast from "../../src/index.ts";
 import type * as Thread from "../../src/thread/index.ts";
+import { previousCommit } from "../versions.ts";
 import { type Library, load, type Lock, type Settings, TTL_MS, UNLIMITED } from "./library.ts";
 
 export const CURRENT = "Holdfast";
@@ -11,7 +12,7 @@ export const PREVIOUS = "Previous release";
 
 /** The directory of a release's package. */
 export async function packageOf(release: string): Promise<string> {
-  return release === PREVIOUS ? await buildRelease(PREVIOUS_RELEASE) : join(import.meta.dirname, "../..");
+  return release === PREVIOUS ? await buildRelease(previousCommit()) : join(import.meta.dirname, "../..");
 }
 
 export async function loadBuilt<T = typeof Holdfast>(release: string, file = "index.js"): Promise<T> {

@@ -20,6 +20,9 @@ const OPERANDS = {
   lead: ["a", "-c", "true"],
   show: ["a"],
   clear: ["a"],
+  trigger: ["a"],
+  pause: ["a"],
+  resume: ["a"],
   evict: ["a", "1"],
   sql: ["mysql"],
   completion: ["zsh"],
@@ -32,8 +35,6 @@ const NEEDS_OPTION = {
   "--max-delay": ["--once-per", "1d"],
   "--weight": ["--permits", "2"],
 };
-/** The changelog has an upgrade step for each. */
-const REMOVED_FLAGS = new Set(["--once"]);
 const fixture = (name) => join(import.meta.dirname, "fixtures", name);
 const { path } = await temporaryDirectory("cli-upgrade");
 const cli = cliAt(MAIN, path);
@@ -45,7 +46,6 @@ test(`cli ${PREVIOUS_RELEASE}: commands and flags are accepted`, () => {
   for (const [command, spellings] of Object.entries(flags)) {
     let long;
     for (const [flag, argument] of spellings.map((spelling) => spelling.split(" "))) {
-      if (REMOVED_FLAGS.has(flag)) continue;
       // A short flag follows its long form.
       if (flag.startsWith("--")) long = flag.slice(2);
       const values = argument === undefined ? [] : [VALUES[argument] ?? "1.5s"];
@@ -76,6 +76,7 @@ for (const [commit, port] of Object.entries({
   "0aaa11d": 20_125,
   e83b59a: 28_641,
   c58d52a: 16_663,
+  dacad22: 22_553,
 })) {
   test(`cli ${commit}: last-run records are read and appended to`, () => {
     const runs = join(path, "holdfast/runs.jsonl");

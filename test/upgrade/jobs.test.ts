@@ -1,10 +1,10 @@
-/** Job records that earlier releases wrote; see write-jobs-fixture.ts. */
+/** Job records that earlier releases wrote; see write-jobs-fixture.ts and write-job-controls-fixture.ts. */
 import assert from "node:assert/strict";
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { sqlite } from "../../src/engines/sqlite/index.ts";
-import { connect, describeJob, listJobs, scheduleJob } from "../../src/index.ts";
+import { connect, describeJob, listJobs, resumeJob, scheduleJob } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 import { temporaryFolder } from "../engines/sqlite/workers.ts";
 import { KEYED, SCHEDULES, TICK_MS } from "./job-runs.ts";
@@ -27,6 +27,10 @@ const LAST_RUNS = {
   "crashed twice": CRASHED,
   "crashed last": CRASHED,
 };
+/** These releases keep only the last run, without its error. */
+const WITHOUT_HISTORY = ["e83b59a", "c58d52a"];
+const RUN_COUNTS = { retried: 2, "failed twice": 2, "crashed twice": 2, "crashed last": 3 };
+const ERRORS = { failed: "Error", "failed twice": "Error", stopped: "LockLostError" };
 /** The others have `retryFailed`, and no successful run. */
 const CLAIMED = new Set(["succeeded", "failed", "retried", "crashed"]);
 
@@ -47,11 +51,17 @@ const RETRIES = {
     "crashed twice": "never",
     "crashed last": 2 * RETRY_DELAY_MS,
   },
+  dacad22: {
+    "failed twice": 100 + 2 * RETRY_DELAY_MS,
+    stopped: "now",
+    "crashed twice": "never",
+    "crashed last": 2 * RETRY_DELAY_MS,
+  },
 };
 
-async function open(t: TestContext, commit: string, wallMs: number = OPENED_MS) {
+async function open(t: TestContext, commit: string, wallMs: number = OPENED_MS, fixture: string = "jobs") {
   const path = join(temporaryFolder(t), "locks.db");
-  copyFileSync(join(import.meta.dirname, `fixtures/jobs-${commit}.db`), path);
+  copyFileSync(join(import.meta.dirname, `fixtures/${fixture}-${commit}.db`), path);
   const clock = new ManualClock({ wallMs });
   const locks = await connect(sqlite({ path, clock }));
   t.after(() => locks.close());
@@ -76,7 +86,9 @@ for (const [commit, retries] of Object.entries(RETRIES)) {
       assert.deepEqual({ outcome, durationMs, exitCode }, expected, name);
       assert.deepEqual([by.label, by.host], ["writer", "fixture"]);
       assert.ok(startMs >= TICK_MS && startMs < OPENED_MS, name);
-      assert.deepEqual([runs, lastRun.error], [[lastRun], null]);
+      const hasHistory = !WITHOUT_HISTORY.includes(commit);
+      assert.deepEqual([runs[0], runs.length], [lastRun, hasHistory ? (RUN_COUNTS[state] ?? 1) : 1], name);
+      assert.equal(lastRun.error?.name, hasHistory ? ERRORS[state] : undefined, name);
       assert.deepEqual(job, {
         name,
         schedule: state === "succeeded" ? { ...schedule, maxDelayMs: 600_000 } : schedule,
@@ -132,4 +144,48 @@ for (const [commit, retries] of Object.entries(RETRIES)) {
       else assert.deepEqual(runs, [expected === "now" ? OPENED_MS : startMs + expected]);
     });
   }
+}
+
+for (const commit of ["dacad22"]) {
+  const openControls = (t: TestContext, wallMs = OPENED_MS) => open(t, commit, wallMs, "job-controls");
+
+  test(`jobs ${commit}: registrations, pauses, triggers and histories are read`, async (t) => {
+    const jobs = await listJobs((await openControls(t)).locks);
+    assert.deepEqual(
+      jobs.map(({ name, schedule, isPaused, isTriggered }) => [name, schedule, isPaused, isTriggered]),
+      [
+        ["history", SCHEDULES.cron, false, false],
+        ["paused", SCHEDULES.cron, true, false],
+        ["registered", SCHEDULES.cron, false, false],
+        ["triggered", SCHEDULES.cron, false, true],
+      ],
+    );
+    assert.deepEqual(
+      jobs[0].runs.map(({ startMs, outcome, error }) => [startMs, outcome, error?.name, error?.message]),
+      [
+        [TICK_MS, "succeeded", undefined, undefined],
+        [TICK_MS - DAY_MS, "failed", "RangeError", "no invoices"],
+        [TICK_MS - 2 * DAY_MS, "succeeded", undefined, undefined],
+      ],
+    );
+  });
+
+  test(`jobs ${commit}: a paused job runs only after it is resumed`, async (t) => {
+    const { locks } = await openControls(t, TICK_MS + DAY_MS);
+    assert.equal((await locks.oncePer("paused", SCHEDULES.cron, assert.fail)).status, "paused");
+    await resumeJob(locks, "paused");
+    assert.equal((await locks.oncePer("paused", SCHEDULES.cron, () => {})).status, "ran");
+  });
+
+  test(`jobs ${commit}: a pending trigger runs once`, async (t) => {
+    const { clock, locks } = await openControls(t);
+    const runs = [];
+    const schedules = ["registered", "triggered"].map((name) =>
+      scheduleJob(locks, name, { ...SCHEDULES.cron, onError() {} }, () => void runs.push(name)),
+    );
+    await clock.advance(60_000);
+    await locks.close();
+    await Promise.all(schedules);
+    assert.deepEqual(runs, ["triggered"]);
+  });
 }

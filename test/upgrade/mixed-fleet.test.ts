@@ -106,16 +106,19 @@ async function shareSchedule(t, store) {
     async () => (await current.listJobs(locks, { prefix: "yearly" })).length === 1,
   );
   await locks.request("yearly", () => current.pauseJob(locks, "yearly"));
-  assert.equal(await previous.describeJob(old, "yearly"), null);
+  assert.equal((await old.oncePer("yearly", yearly, run)).status, "paused");
+  await previous.resumeJob(old, "yearly");
   assert.equal((await old.oncePer("yearly", yearly, run)).status, "ran");
   await assert.rejects(
     locks.oncePer("yearly", { period: "1d", runKey: "new" }, () => Promise.reject(new Error("failed"))),
   );
   assert.equal((await previous.describeJob(old, "yearly")).isFailed, true);
   assert.equal((await old.oncePer("yearly", { period: "1d", runKey: "old" }, () => {})).status, "ran");
-  const { isPaused, lastRun } = await current.describeJob(locks, "yearly");
-  assert.deepEqual([isPaused, lastRun.period], [true, "old"]);
+  await previous.pauseJob(old, "yearly");
+  const { isPaused, runs: history } = await current.describeJob(locks, "yearly");
+  assert.deepEqual([isPaused, history[0].period, history[1].period], [true, "old", "new"]);
   await current.resumeJob(locks, "yearly");
+  assert.equal((await previous.describeJob(old, "yearly")).isPaused, false);
   void current.scheduleJob(locks, "yearly", yearly, run);
   await eventually(
     60_000,

@@ -50,7 +50,17 @@ async function assertWhole(store) {
   ]);
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d", "e83b59a", "c58d52a"]) {
+for (const commit of [
+  "c7df3b7",
+  "a60aa81",
+  "2f4b707",
+  "68e6dee",
+  "4426d4f",
+  "0aaa11d",
+  "e83b59a",
+  "c58d52a",
+  "dacad22",
+]) {
   const open = async (t) => {
     const { mysql, names, url } = await load(commit);
     return { names, ...(await storeOn(t, mysql, { url })) };
@@ -171,7 +181,7 @@ for (const commit of ["c7df3b7", "a60aa81"]) {
 }
 
 test("a stored waiter that is disconnected is dropped if it is droppable, and granted otherwise", async (t) => {
-  for (const [commit, expected] of Object.entries({ "0aaa11d": "held", e83b59a: "", c58d52a: "" })) {
+  for (const [commit, expected] of Object.entries({ "0aaa11d": "held", e83b59a: "", c58d52a: "", dacad22: "" })) {
     const { store } = await storeOn(t, (await load(commit)).mysql);
     await store.release("queued", "request-1", (await store.inspect("queued"))[0].token);
     assert.equal(await queueOf(store, "queued"), expected, commit);

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { eventually } from "../../engine-kit/expect.ts";
-import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
 import { schemaSql } from "../../src/engines/postgres/index.ts";
 import { REVISION } from "../../src/engines/postgres/schema.ts";
 import { connect, diagnose } from "../../src/index.ts";
@@ -14,11 +13,12 @@ import { queueOn } from "../engines/postgres/queue-scene.ts";
 import { IS_FULL_RUN, sample } from "../support/extent.ts";
 import { releaseModule } from "./release-module.ts";
 
-const previous = await import(await releaseModule(PREVIOUS_RELEASE, { isBuilt: false }));
+/** The last release that runs on an older schema, and so can use it during its migration. */
+const earlier = await import(await releaseModule("c58d52a", { isBuilt: false }));
 const server = database();
 const fixtureOf = (commit) => readFileSync(new URL(`fixtures/postgres-${commit}.dump`, import.meta.url), "utf8");
 const FIXTURE = fixtureOf("a60aa81");
-const WITH_DROPPABLE_WAITER = ["e83b59a", "c58d52a"];
+const WITH_DROPPABLE_WAITER = ["e83b59a", "c58d52a", "dacad22"];
 const OUTDATED = {
   a60aa81: "format version 1",
   "2f4b707": "revision 1",
@@ -48,6 +48,7 @@ for (const [commit, version] of Object.entries({
   "0aaa11d": 2,
   e83b59a: 2,
   c58d52a: 2,
+  dacad22: 2,
 })) {
   test(`postgres ${commit}: opens`, async (t) => {
     const { open, owner, format } = await restore(t, commit);
@@ -107,14 +108,14 @@ test("concurrent starts all succeed", async (t) => {
   assert.equal(await format(), "format version 2");
 });
 
-test("a migration killed after each step leaves the previous release working, and the next client completes it", async (t) => {
+test("a migration killed after each step leaves c58d52a working, and the next client completes it", async (t) => {
   const steps = schemaSql().split(/(?<=\$\$;)/);
   assert.ok(steps.length > 10);
   // Each step is committed, as by psql. A client's own migration is one transaction.
   for (let done = 1; done < steps.length; done += IS_FULL_RUN ? 1 : 5) {
     const { running, open, owner } = await restore(t);
     await owner.query(steps.slice(0, done).join(""));
-    for (const connectClient of [() => previous.connect(`${running.url}?migrate=false`), open]) {
+    for (const connectClient of [() => earlier.connect(`${running.url}?migrate=false`), open]) {
       const locks = await connectClient();
       assert.equal(await locks.tryAcquire("held"), null);
       await Promise.all([1, 2].map(() => locks.request("free", (lock) => lock.renew())));
@@ -350,9 +351,9 @@ test("after the routines of 0aaa11d are upgraded, a role that cannot migrate dro
   assert.deepEqual(await queue.state(), []);
 });
 
-test("a scripted upgrade of the routines of 0aaa11d locks out no waiter of the previous release", async (t) => {
+test("a scripted upgrade of the routines of 0aaa11d locks out no waiter of c58d52a", async (t) => {
   const { url, clients } = await hardened(t, "0aaa11d");
-  const locks = await previous.connect(url);
+  const locks = await earlier.connect(url);
   t.after(() => locks.close());
   for (const step of schemaSql().split(/(?<=\$\$;)/)) {
     await clients.owner.query(step);

@@ -33,7 +33,17 @@ async function restore(t, commit, settings = {}) {
   return { redis, moveTo, locks: await locksOn(t, redis), tokenOf: (name) => BigInt(tokens[name]) };
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d", "e83b59a", "c58d52a"]) {
+for (const commit of [
+  "c7df3b7",
+  "a60aa81",
+  "2f4b707",
+  "68e6dee",
+  "4426d4f",
+  "0aaa11d",
+  "e83b59a",
+  "c58d52a",
+  "dacad22",
+]) {
   test(
     `redis ${commit}: opens`,
     incident(async (t) => {
@@ -98,7 +108,7 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0a
 test(
   "a stored waiter that is disconnected is dropped if it is droppable, and only overtaken otherwise",
   incident(async (t) => {
-    for (const [commit, waiters] of Object.entries({ "0aaa11d": ["fixture"], e83b59a: [], c58d52a: [] })) {
+    for (const [commit, waiters] of Object.entries({ "0aaa11d": ["fixture"], e83b59a: [], c58d52a: [], dacad22: [] })) {
       const { redis, locks, tokenOf } = await restore(t, commit);
       locks.acquire("contended").catch(() => {});
       await eventually("the canary channel", async () => (await redis.command("PUBSUB", "CHANNELS", "*.1")).length > 0);
@@ -110,7 +120,7 @@ test(
   }),
 );
 
-for (const commit of ["0aaa11d", "c58d52a"]) {
+for (const commit of ["0aaa11d", "c58d52a", "dacad22"]) {
   test(
     `locks that ${commit} stored without an expiry are kept, and later cleaned up through its indexes`,
     incident(async (t) => {

@@ -68,7 +68,17 @@ async function assertHeld(locks, fixture) {
   assert.ok(held[0].remainingMs > 3_000_000);
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d", "e83b59a", "c58d52a"]) {
+for (const commit of [
+  "c7df3b7",
+  "a60aa81",
+  "2f4b707",
+  "68e6dee",
+  "4426d4f",
+  "0aaa11d",
+  "e83b59a",
+  "c58d52a",
+  "dacad22",
+]) {
   test(`redlock ${commit}: opens`, async (t) => {
     const { engine, open } = await restore(t, commit);
     const { found } = (await diagnose(engine())).find(({ subject }) => subject === "format");

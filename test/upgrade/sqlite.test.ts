@@ -40,6 +40,7 @@ for (const [commit, format] of Object.entries({
   "0aaa11d": 3,
   e83b59a: 3,
   c58d52a: 3,
+  dacad22: 3,
 })) {
   test(`sqlite ${commit}: opens`, async (t) => {
     const file = copy(t, commit);

@@ -47,6 +47,8 @@ const release = await request("queued minimum", { minHoldMs: HOUR_MS });
 await request("queued minimum");
 await release();
 
+// The marker of this server would pause the one that loads the fixture. It has a fixture of its own.
+await server.query("DELETE FROM holdfast_losses WHERE request_id LIKE 'server %'");
 const tables = {};
 for (const name of (await server.query("SHOW TABLES")).flatMap(Object.values)) {
   const [definition] = await server.query(`SHOW CREATE TABLE ${name}`);

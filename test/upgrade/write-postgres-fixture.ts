@@ -40,6 +40,8 @@ for (const [name, requestId, changes] of [
 await store.release("kept", "keeper");
 await store.release("free", "former");
 await store.close();
+// The marker of this server would pause the one that loads the fixture. It has a fixture of its own.
+await server.query("DELETE FROM holdfast.losses WHERE request_id LIKE 'server %'");
 
 const dump = execFileSync(
   join(await postgresPrograms(), "pg_dump"),

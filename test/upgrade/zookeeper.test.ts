@@ -12,7 +12,11 @@ import { sample } from "../support/extent.ts";
 
 const NAME = "held é";
 // Each needs its own server. Those in between wrote the same format as the last.
-const COMMITS = ["c7df3b7", ...sample(["a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d", "e83b59a"]), "c58d52a"];
+const COMMITS = [
+  "c7df3b7",
+  ...sample(["a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d", "e83b59a", "c58d52a"]),
+  "dacad22",
+];
 const releases = await Promise.all(
   COMMITS.map(async (commit) => {
     const format = commit === "c7df3b7" ? 1 : 2;
