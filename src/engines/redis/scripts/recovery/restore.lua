@@ -23,6 +23,19 @@ local function hasBeenGranted(token, limit)
   return queue.holders > 0 and queue.limit == 0
 end
 
+-- The permits that a shared request has asked for.
+local function permitsOf(request)
+  return select(2, weightOf(request.client)) or request.limit
+end
+
+-- Whether the limit of a restored request follows from the queue's lowest one. Otherwise all limits must be derived again,
+-- which reads every holder. Holders rarely disagree about the permits.
+local function fitsIn(request)
+  if queue.waiting > 0 then return false end
+  local holder = findRequest(queue.holderId or queue.isHash and call('HGET', queue.key, '#holder') or '')
+  return holder and holder.token > 0 and permitsOf(holder) == permitsOf(request)
+end
+
 local function restore(terms, token, leaseMs)
   local id, _, _, minHold, limit, _, _, at = struct.unpack('sssssss', terms)
   local known = findRequest(id)
@@ -34,9 +47,12 @@ local function restore(terms, token, leaseMs)
     limit = tonumber(limit), position = 0, client = string.sub(terms, at),
   }
   queue.lastToken = max(queue.lastToken, token)
+  local isExact = request.limit == 0 or fitsIn(request)
+  local weight = isExact and weightOf(request.client)
+  if weight then request.limit = max(1, min(request.limit, queue.limit - weight + 1)) end
   putRequest(request)
   countRequest(request)
-  if request.limit > 0 then deriveLimits() end
+  if not isExact then deriveLimits() end
   return true
 end
 
