@@ -30,7 +30,7 @@ const PRIVILEGES = [
 ].join(" ");
 
 const SMALL_DISK_BYTES = 1024 * 1024;
-const BACKDATED_MS = 4_000;
+const BACKDATED_MS = 40_000;
 
 export interface RedisServerOptions {
   /** Requires no login, for benchmarks and other libraries. `url` then has no credentials. Default: false. */
@@ -50,7 +50,7 @@ export interface RedisServerOptions {
   /** Enables `setClockOffset`. Default: false. */
   readonly clock?: boolean | undefined;
   /**
-   * Reports a few seconds of uptime from its first start, so that `connect` does not wait as it does for a new server. Has
+   * Reports more uptime than `recoveryMs` from its first start, so that `connect` does not wait as it does for a new server. Has
    * no effect where the clock shim is unavailable. Default: false.
    */
   readonly backdated?: boolean | undefined;

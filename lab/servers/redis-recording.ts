@@ -113,6 +113,7 @@ function recorded(
     keepAlive: () => {},
     onEnd: (listener) => inner.onEnd(listener),
     close: () => inner.close(),
+    unsubscribe: (channel) => inner.unsubscribe(channel),
     subscribe: (channel, onMessage) =>
       inner.subscribe(channel, (text) => {
         // An empty message only tests whether the subscriber is connected.

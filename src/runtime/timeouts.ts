@@ -108,3 +108,8 @@ export function withTimeout<T>(clock: Clock, timeoutMs: number, work: Promise<T>
     work.finally(() => timer.cancel()).then(resolve, reject);
   });
 }
+
+/** Resolves when `event` has settled or `timeoutMs` has passed. */
+export async function waitAtMost(clock: Clock, timeoutMs: number, event: Promise<unknown>): Promise<void> {
+  await withTimeout(clock, timeoutMs, event, () => new Error("timeout")).catch(() => {});
+}

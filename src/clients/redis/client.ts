@@ -1,6 +1,6 @@
 /** Routes commands and scripts to the right master, on any deployment and through any driver. */
 import { sleep } from "../../runtime/clock.ts";
-import { withTimeout } from "../../runtime/timeouts.ts";
+import { waitAtMost, withTimeout } from "../../runtime/timeouts.ts";
 import { PRIORITY, type Priority } from "./call-queue.ts";
 import type { Command, Connection, Library, Source } from "./connection.ts";
 import { type Call, type CallEvents, type ClientOptions, Endpoint } from "./endpoint.ts";
@@ -17,7 +17,7 @@ import {
   UnexpectedReplyError,
   withPlaintextAdvice,
 } from "./errors.ts";
-import { SERVERS_PER_LOOKUP, waitAtMost } from "./topology/lookup.ts";
+import { SERVERS_PER_LOOKUP } from "./topology/lookup.ts";
 import { closesConnection, ProxyRefusalError } from "./topology/proxy.ts";
 import { Rediscovery } from "./topology/rediscovery.ts";
 import { type Replicated, Replicator, type Wait } from "./replicator.ts";
@@ -30,6 +30,8 @@ export interface SendOptions extends CallEvents {
   readonly priority?: Priority;
   /** Whether the caller retries with backoff. Waiting here for a Cluster to recover would multiply its attempts. */
   readonly isRetriedByCaller?: boolean;
+  /** Returns the command's last arguments when it is written, which can be long after the call. */
+  readonly lateArgs?: () => readonly string[];
 }
 
 /** A new connection, before it is used. Its methods reject like those of `RedisClient`. */
@@ -406,10 +408,10 @@ export class RedisClient {
     });
   }
 
-  #write(connection: Connection, { command, script, weight, isAsking }: Operation): Promise<unknown> {
+  #write(connection: Connection, { command, script, weight, isAsking, options }: Operation): Promise<unknown> {
     // ASKING applies to the next command on the socket, so nothing may come between them.
     if (isAsking === true) connection.send(["asking"]).catch(() => {});
-    const sent = connection.send(command);
+    const sent = connection.send(options.lateArgs === undefined ? command : [...command, ...options.lateArgs()]);
     if (script?.canReturn === undefined) return sent;
     return sent.then((reply) => {
       if (script.canReturn?.(reply, weight) === false) throw new UnexpectedReplyError();

@@ -18,6 +18,8 @@ export interface Connection {
   send(command: Command): Promise<unknown>;
   /** Resolves when the server has confirmed the subscription. Afterwards `send` accepts only PING. */
   subscribe(channel: string, onMessage: (message: string) => void): Promise<void>;
+  /** Resolves when the server has confirmed that, after the channel's last message. */
+  unsubscribe(channel: string): Promise<void>;
   /** Sets whether the socket keeps the process alive. Initially it does not. */
   keepAlive(on: boolean): void;
   /** The listener is called at most once, when the connection has ended. */
@@ -132,6 +134,10 @@ export class DeferredConnection implements Connection {
 
   subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
     return this.#connection.subscribe(channel, onMessage);
+  }
+
+  unsubscribe(channel: string): Promise<void> {
+    return this.#connection.unsubscribe(channel);
   }
 
   keepAlive(on: boolean): void {

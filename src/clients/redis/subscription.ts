@@ -148,6 +148,12 @@ export class Subscription {
     void this.#link.replace(() => true);
   }
 
+  /** Resolves when every message of `Subscriber.broadcast` that will arrive on the current connection has arrived. */
+  async leaveBroadcast(): Promise<void> {
+    const { broadcast } = this.#subscriber;
+    if (broadcast !== undefined && this.isResponsive) await this.#link.current?.unsubscribe(broadcast.channel());
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();

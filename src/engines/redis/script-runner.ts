@@ -51,6 +51,8 @@ export interface Topology {
   readonly isSharded: boolean;
   /** A sharding proxy would run the whole script on the shard of its first key. */
   readonly mayBeProxy: () => boolean;
+  /** See `Recovery.sealOf`. */
+  readonly sealOf: (key: string) => readonly string[];
 }
 
 export class ScriptRunner {
@@ -88,7 +90,7 @@ export class ScriptRunner {
     return this.#hasRefusedSpread || this.#topology.isSharded || this.#topology.mayBeProxy();
   }
 
-  /** Whether requests are refused after a flush. A script on a shard cannot read the marker. */
+  /** Whether requests are refused during a roll call. A script on a shard cannot read the marker. */
   get obeysRollCalls(): boolean {
     return this.#settings.recoveryMs > 0 && !this.isSharded;
   }
@@ -117,7 +119,8 @@ export class ScriptRunner {
     const compiled = this.#scriptsFor(protection)[script];
     const readsMarker = script === "restore" || (script === "request" && this.obeysRollCalls);
     const allKeys = readsMarker ? ([...keys, this.#markerKey] as const) : keys;
-    const send = () => this.#send(compiled, allKeys, [...args, this.#canary()], options);
+    const seal = script === "request" ? this.#topology.sealOf(keys[0]) : [];
+    const send = () => this.#send(compiled, allKeys, [...args, ...seal, this.#canary()], options);
     if (cleanup === undefined || script === "expire") return send();
     cleanup.touch();
     if (protection !== "on" || !this.isSharded) return send();

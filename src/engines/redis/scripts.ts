@@ -51,6 +51,11 @@ export const MARKER: Script = createScript(
   REPLIES.marker,
 );
 
+export const SWAP_MARKER: Script = createScript(
+  readFileSync(new URL("./scripts/recovery/swap-marker.lua", import.meta.url), "utf8"),
+  (reply) => Array.isArray(reply) && reply.length === 2,
+);
+
 /** The settings are compiled into each script, so calls need not send them. */
 export function loadScripts(options: ScriptSettings): Scripts {
   const { rememberMs, cluster, protection = "off", indexPrefix, hasMarker = false } = options;

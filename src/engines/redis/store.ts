@@ -26,6 +26,7 @@ import { EvictionProtection } from "./eviction/protection.ts";
 import { keyOf } from "./keys.ts";
 import { candidateNames } from "./inspect.ts";
 import { ClusterRecovery } from "./recovery/cluster.ts";
+import type { Recovery } from "./recovery/recovery.ts";
 import { Restorer } from "./recovery/restorer.ts";
 import { ServerRecovery } from "./recovery/server.ts";
 import { CLOSED, successorToken, toAnswer, toQueue } from "./replies.ts";
@@ -57,7 +58,7 @@ export class RedisStore implements LeaseStore {
   #redis: RedisClient | undefined;
   #opened: Opened | undefined;
   #protection: EvictionProtection | undefined;
-  #recovery: ServerRecovery | ClusterRecovery | undefined;
+  #recovery: Recovery | undefined;
   #closeCount = 0;
 
   /** @internal */
@@ -120,7 +121,7 @@ export class RedisStore implements LeaseStore {
     this.gateOf(request.name)?.prefetch();
     const policyCheck = this.#protection?.check(this.#key(request.name));
     const answered = this.#request(request, delivery).then(
-      (answer) => answer ?? this.#requestAfterRollCall(request, delivery),
+      (answer) => answer ?? this.#requestAfterFlush(request, delivery),
       this.#noteSharding,
     );
     // Both share a round trip. The engine withdraws a request that is rejected.
@@ -145,8 +146,8 @@ export class RedisStore implements LeaseStore {
     return answered;
   }
 
-  async #requestAfterRollCall(request: LeaseRequest, delivery: Delivery | undefined): Promise<Answer> {
-    await this.#flushRecovery?.reopened();
+  async #requestAfterFlush(request: LeaseRequest, delivery: Delivery | undefined): Promise<Answer> {
+    await this.#recovery?.reopened(request.name);
     // The roll call has replaced this request with a new one.
     if (this.#open.events.requests?.has(request.requestId) === false) return { state: "gone", reason: "expired" };
     const answer = await this.#request(request, delivery);
@@ -266,11 +267,9 @@ export class RedisStore implements LeaseStore {
   }
 
   async #prepare(redis: RedisClient, events: StoreEvents, options: OpenOptions | undefined): Promise<Opened> {
-    const { prefix, recoveryMs, rememberMs } = this.#options;
+    const { prefix, rememberMs } = this.#options;
     const wakeups = new Wakeups(this.#options, events);
-    const Recovery = redis.cluster ? ClusterRecovery : ServerRecovery;
-    const recoveryOptions = { ...this.#options, onStartup: options?.onStartup };
-    const recovery = recoveryMs > 0 ? new Recovery(redis, recoveryOptions, wakeups) : undefined;
+    const recovery = this.#createRecovery(redis, events, wakeups, options);
     const rollCall = recovery instanceof ServerRecovery ? recovery.rollCall : undefined;
     this.#recovery = recovery;
     const connected = redis.connect();
@@ -287,7 +286,8 @@ export class RedisStore implements LeaseStore {
     refuseUnsafe(findings, this.#options.accepted);
     // A server that identifies itself and accepts PUBLISH is no proxy, even if its first SUBSCRIBE has failed.
     const isServer = wakeups.obstacle === undefined && server.masters.every(({ info }) => info.has("run_id"));
-    const topology = { isSharded, mayBeProxy: () => !isServer && wakeups.mayBeProxy };
+    const sealOf = (key: string): readonly string[] => recovery?.sealOf(key) ?? [];
+    const topology = { isSharded, mayBeProxy: () => !isServer && wakeups.mayBeProxy, sealOf };
     const runner = new ScriptRunner(redis, this.#options, events, topology, () => wakeups.canary);
     const protection = new EvictionProtection(redis, this.#options, runner, () => events.checkAll());
     this.#protection = protection;
@@ -316,12 +316,23 @@ export class RedisStore implements LeaseStore {
     // Only now, because leaving a roll call unanswered would close the server for the other clients.
     if (refusal !== undefined) throw new ConfigError(refusal);
     const order = new CallOrder(runner);
-    const opened = { redis, events, runner, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
-    if (rollCall) rollCall.restorer = new Restorer(opened, prefix, (name, id) => this.withdraw(name, id));
-    return opened;
+    return { redis, events, runner, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
   }
 
-  /** Undefined if this store does not notice a flush. */
+  #createRecovery(
+    redis: RedisClient,
+    events: StoreEvents,
+    wakeups: Wakeups,
+    openOptions: OpenOptions | undefined,
+  ): Recovery | undefined {
+    const options = { ...this.#options, onStartup: openOptions?.onStartup };
+    if (options.recoveryMs === 0) return undefined;
+    if (redis.cluster) return new ClusterRecovery(redis, options);
+    const store = { parts: () => this.#opened, withdraw: (name: string, id: string) => this.withdraw(name, id) };
+    return new ServerRecovery(redis, options, wakeups, new Restorer(events, options.prefix, store));
+  }
+
+  /** Undefined if this store takes part in no roll call. */
   get #flushRecovery(): ServerRecovery | undefined {
     return this.#open.runner.obeysRollCalls ? (this.#recovery as ServerRecovery) : undefined;
   }

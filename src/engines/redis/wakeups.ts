@@ -120,6 +120,11 @@ export class Wakeups {
     this.#timer ??= startTimeout(this.#clock, delayMs, () => this.#poll());
   }
 
+  /** Resolves when the server no longer counts this client in a roll call, or cannot be told so. */
+  async leaveRollCalls(): Promise<void> {
+    await this.#subscription?.leaveBroadcast().catch(() => {});
+  }
+
   close(): void {
     this.#timer?.cancel();
   }

@@ -26,7 +26,7 @@ function stage({ minReplicas = 0, cluster = false, mayBeProxy = false } = {}) {
     redis,
     settings,
     {},
-    { isSharded: cluster, mayBeProxy: () => mayBeProxy },
+    { isSharded: cluster, mayBeProxy: () => mayBeProxy, sealOf: () => [] },
     () => "canary",
   );
   const order = new CallOrder(runner, () => {});

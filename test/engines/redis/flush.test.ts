@@ -116,7 +116,7 @@ describe("a flush", { concurrency: 4 }, () => {
       const lock = await holder.locks.readWriteLock("a").read.acquire();
       holder.route.set({ toClient: "stall" });
       await flush();
-      await assertOpen(other, "a");
+      await other.request("a", { ttlMs: 1_000, waitMs: 15_000 }, () => {});
       holder.route.set({ toClient: "pass" });
       await within("the holder learns of it", aborted(lock.signal));
     },

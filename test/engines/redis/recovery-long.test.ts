@@ -1,4 +1,5 @@
 /** The pause after a restart or a failover with Sentinel and in a Cluster, where each master has its own. */
+import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startScalingCluster } from "../../../servers/redis-scaling.ts";
 import { moveSlot } from "../../../servers/redis-slots.ts";
@@ -6,8 +7,9 @@ import { startRedisCluster, startSentinelRedis } from "../../../servers/redis-to
 import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
 import { keyOf } from "../../../src/engines/redis/keys.ts";
-import { assertOpen, assertPaused } from "./recovery-stage.ts";
-import { eventually, incident, locksOn } from "./stage.ts";
+import { releaseModule } from "../../upgrade/release-module.ts";
+import { assertOpen, assertPaused, routedTo } from "./recovery-stage.ts";
+import { eventually, incident, locksOn, server } from "./stage.ts";
 
 const clusterUrl = (nodes) => `redis+cluster://${REDIS_AUTH}${nodes.map(({ port }) => `127.0.0.1:${port}`).join()}`;
 const slotOf = (name) => hashSlot(keyOf("holdfast:", name));
@@ -131,7 +133,7 @@ test(
   incident(async (t) => {
     const cluster = await startRedisCluster();
     t.after(() => cluster.stop());
-    // Without its marker, a master pauses until it is older than this.
+    // Without any marker, a master pauses until it is older than this.
     const options = { connectTimeoutMs: 5_000, recoveryMs: 3_000 };
     for (const [n, name] of NAMES.entries()) {
       const others = cluster.nodes.toSpliced(n, 1);
@@ -141,5 +143,116 @@ test(
       for (const node of others) node.thaw();
       await locks.close();
     }
+  }),
+);
+
+const SHORT = [{ recoveryMs: 4_000, connectTimeoutMs: 5_000 }, { ttlMs: 2_000 }];
+const grantsAtOnce = async (locks, name) => await (await locks.tryAcquire(name, { storeWaitMs: 1_500 })).release();
+
+/** Moves the routed marker of `node` to `masters[n]`. The masters have their original slots otherwise. */
+async function placeRoutedMarker(masters, node, n) {
+  const slot = hashSlot(`holdfast:recovery-marker:${String(await node.command("CLUSTER", "MYID"))}`);
+  const owner = masters[slot < 5_461 ? 0 : slot < 10_923 ? 1 : 2];
+  if (owner !== masters[n]) await moveSlot(masters, slot, owner, masters[n]);
+}
+
+for (const isRecorded of [true, false]) {
+  test(
+    `Cluster: while another shard is down, a new client ${isRecorded ? "does not repeat" : "starts"} a promotion's pause`,
+    incident(async (t) => {
+      const cluster = await startRedisCluster({ replicas: 1 });
+      t.after(() => cluster.stop());
+      await placeRoutedMarker(cluster.nodes, cluster.replicas[0], 1);
+      const promoted = await takeOver(cluster, 0);
+      if (isRecorded) await assertOpen(await locksOn(t, clusterUrl([promoted]), ...SHORT), NAMES[0]);
+      await cluster.nodes[1].kill();
+      if (isRecorded) await grantsAtOnce(await locksOn(t, clusterUrl([promoted]), ...SHORT), NAMES[0]);
+      else await assertPaused(await locksOn(t, clusterUrl([promoted])), NAMES[0], "failover");
+    }),
+  );
+}
+
+test(
+  "Cluster: a flush pauses only its own master, and resharding does not repeat the pause",
+  incident(async (t) => {
+    const cluster = await startRedisCluster({ backdated: true });
+    t.after(() => cluster.stop());
+    const { nodes } = cluster;
+    await placeRoutedMarker(nodes, nodes[0], 1);
+    await placeRoutedMarker(nodes, nodes[2], 0);
+    const join = () => locksOn(t, clusterUrl(nodes), ...SHORT);
+    const locks = await join();
+    for (let flushes = 0; flushes < 2; flushes++) {
+      // The second flush has the same count as the first.
+      await nodes[0].command("CONFIG", "RESETSTAT");
+      await nodes[0].command("FLUSHALL");
+      const late = await join();
+      await assertPaused(late, NAMES[0], "flush");
+      for (const client of [late, locks]) for (const name of NAMES.slice(1)) await grantsAtOnce(client, name);
+      await assertOpen(locks, NAMES[0]);
+    }
+    const [local] = await nodes[0].command("KEYS", `*${String(await nodes[0].command("CLUSTER", "MYID"))}:{*`);
+    await moveSlot(nodes, hashSlot(local), nodes[0], nodes[2]);
+    for (const client of [await join(), locks]) for (const name of NAMES) await grantsAtOnce(client, name);
+    await nodes[0].command("FLUSHALL");
+    await assertPaused(await join(), NAMES[0], "flush");
+  }),
+);
+
+/** A client of the first release with recovery markers, which knows only the routed ones. */
+async function earlierRelease(t, url, ttlMs) {
+  const { connect } = await import(await releaseModule("dacad22", { isBuilt: false }));
+  const locks = await connect(url, { ttlMs });
+  t.after(() => locks.close());
+  return locks;
+}
+
+test(
+  "Cluster: 1.0.0-rc.4 and this release see each other's losses, and the upgrade is none",
+  incident(async (t) => {
+    const cluster = await startRedisCluster({ replicas: 2, backdated: true });
+    t.after(() => cluster.stop());
+    const url = clusterUrl(cluster.nodes);
+    const [earlier, current] = [
+      () => earlierRelease(t, `${url}?recoveryMs=4000`, 2_000),
+      () => locksOn(t, url, ...SHORT),
+    ];
+    for (const node of cluster.nodes) await node.command("FLUSHALL");
+    await takeOver(cluster, 0);
+    await assertOpen(await earlier(), NAMES[0]);
+    for (const join of [current, earlier, current]) for (const name of NAMES) await grantsAtOnce(await join(), name);
+
+    await takeOver(cluster, 1);
+    await assertOpen(await current(), NAMES[1]);
+    await grantsAtOnce(await earlier(), NAMES[1]);
+
+    await cluster.nodes[2].command("FLUSHALL");
+    await assertPaused(await current(), NAMES[2], "flush");
+    await assertPaused(await earlierRelease(t, url), NAMES[2], "restart");
+    await grantsAtOnce(await earlier(), NAMES[1]);
+  }),
+);
+
+test(
+  "1.0.0-rc.4 takes part in a roll call, and pauses after one without all answers",
+  incident(async (t) => {
+    const redis = await server(t);
+    const [earlier, current] = [await earlierRelease(t, redis.url, 120_000), await locksOn(t, redis)];
+    const held = [await earlier.acquire("earlier"), await current.acquire("current")];
+    for (const [locks, name] of [
+      [current, "earlier"],
+      [earlier, "current"],
+    ]) {
+      await redis.command("FLUSHDB");
+      assert.equal(await locks.tryAcquire(name), null);
+    }
+    for (const lock of held) await lock.release();
+
+    const blocked = await routedTo(t, redis);
+    blocked.route.set({ toClient: "stall" });
+    await redis.command("FLUSHDB");
+    await assertOpen(await locksOn(t, redis, { recoveryMs: 1_000 }, { ttlMs: 1_000 }));
+    assert.ok((await assertPaused(await earlierRelease(t, redis.url, 120_000), "a", "restart")) > 60_000);
+    blocked.route.set({ toClient: "pass" });
   }),
 );

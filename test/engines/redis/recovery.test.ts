@@ -1,9 +1,7 @@
 /** A restart or a failover pauses grants, and nothing else does. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { Marker } from "../../../src/engines/redis/recovery/marker.ts";
 import { connect } from "../../../src/index.ts";
-import { systemClock } from "../../../src/runtime/clock.ts";
 import { assertOpen, assertPaused, replicatedPair, routedTo } from "./recovery-stage.ts";
 import { startRelay } from "./relay.ts";
 import { aborted, eventually, incident, locksOn, oneNodeCluster, server, sleep, within } from "./stage.ts";
@@ -40,6 +38,37 @@ describe("grants pause", { concurrency: true }, () => {
     );
     holder.route.set({ refuse: false });
     assert.equal((await attempt).code, "ENGINE_UNAVAILABLE");
+  });
+
+  recoveryTest("for a new client of an empty replacement that becomes reachable long after its start", async (t) => {
+    const former = await server(t);
+    const holder = await routedTo(t, former);
+    await holder.locks.acquire("a");
+    holder.route.set({ refuse: true });
+    holder.route.reset();
+    await sleep(1_100);
+    const next = await server(t, { backdated: false });
+    await untilUptime(next, 4);
+    const connecting = locksOn(t, next);
+    const hasMarker = async () => (await next.command("EXISTS", "holdfast:recovery-marker")) === 1;
+    await eventually("it finds a new server", hasMarker);
+    holder.route.moveTo(next.port);
+    await sleep(100);
+    holder.route.set({ refuse: false });
+    await assertPaused(await connecting, "a", "restart");
+  });
+
+  recoveryTest("and then issue a higher token than the former master has meanwhile", async (t) => {
+    const { master, replica, replicated } = await replicatedPair(t);
+    const earlier = await locksOn(t, master);
+    await replicated();
+    await replica.promote();
+    const later = await locksOn(t, replica, { recoveryMs: 3_000 }, { ttlMs: 3_000 });
+    const tokenOf = (locks) => locks.request("a", ({ token }) => token);
+    const first = tokenOf(later);
+    await eventually("it waits at the gate", async () => (await later.query()).held.length === 1);
+    const last = await tokenOf(earlier);
+    assert.ok((await first) > last);
   });
 
   recoveryTest("after a restart with data, which the holder survives", async (t) => {
@@ -86,14 +115,6 @@ describe("grants pause", { concurrency: true }, () => {
     route.reset();
     await assertPaused(locks, "a", "failover");
   });
-});
-
-recoveryTest("the start-up of a Cluster master includes that of the master that stores its marker", async (t) => {
-  const redis = await server(t, { backdated: false });
-  const marker = new Marker("marker", { clock: systemClock, recoveryMs: 30_000 }, new AbortController().signal);
-  const run = (script, keys, args) => redis.command("EVAL", script.source, 1, ...keys, ...args());
-  const { uptimeMs } = await marker.check(run, { info: "run_id:other\nuptime_in_seconds:86400" });
-  assert.ok(uptimeMs < 600_000, `${uptimeMs} ms`);
 });
 
 describe("grants do not pause", { concurrency: true }, () => {

@@ -66,6 +66,12 @@ export class SimulatedConnection {
     });
   }
 
+  async unsubscribe(channel: string): Promise<void> {
+    await this.#request(() => {
+      for (const listener of this.#listeners) if (listener.channel === channel) this.#server.unlisten(listener);
+    });
+  }
+
   keepAlive(): void {}
 
   /** Closes the connection `ms` after it got stuck, as the operating system does in the end. */

@@ -77,6 +77,10 @@ export class SimulatedIoredis extends EventEmitter {
     return this.#submit((connection) => connection.subscribe(channel, (text) => this.emit("message", channel, text)));
   }
 
+  unsubscribe(channel) {
+    return this.#submit((connection) => connection.unsubscribe(channel));
+  }
+
   disconnect() {
     this.#connection?.close();
     this.#connection = undefined;

@@ -28,6 +28,7 @@ interface IoredisCommon {
   readonly status: string;
   call(command: string, ...args: string[]): Promise<unknown>;
   subscribe(...channels: string[]): Promise<unknown>;
+  unsubscribe(...channels: string[]): Promise<unknown>;
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   off(event: string, listener: (...args: unknown[]) => void): unknown;
   listenerCount(event: string): number;
@@ -317,6 +318,10 @@ class OwnConnection implements Connection {
   async subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
     this.#client.on("message", (from, message) => from === channel && onMessage(String(message)));
     await this.#client.subscribe(channel);
+  }
+
+  async unsubscribe(channel: string): Promise<void> {
+    await this.#client.unsubscribe(channel);
   }
 
   keepAlive(on: boolean): void {

@@ -38,6 +38,7 @@ export interface NodeRedisClient extends Emitter {
   duplicate(overrides?: object): NodeRedisClient;
   sendCommand(args: readonly unknown[], options?: object): Promise<unknown>;
   subscribe(channel: string, listener: Listener): Promise<unknown>;
+  unsubscribe(channel: string): Promise<unknown>;
 }
 
 /** What `createCluster()` returns. */
@@ -330,6 +331,10 @@ export class OwnConnection implements Connection {
 
   async subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
     await withRealImmediate(() => this.#client.subscribe(channel, onMessage));
+  }
+
+  async unsubscribe(channel: string): Promise<void> {
+    await withRealImmediate(() => this.#client.unsubscribe(channel));
   }
 
   keepAlive(on: boolean): void {

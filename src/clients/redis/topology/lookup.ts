@@ -2,8 +2,7 @@
  * Reads the topology of a Cluster. An address may have passed to another server, so the Cluster is recognized by the
  * IDs of its nodes. See internals/design/redis.md.
  */
-import type { Clock } from "../../../runtime/clock.ts";
-import { withTimeout } from "../../../runtime/timeouts.ts";
+import { waitAtMost, withTimeout } from "../../../runtime/timeouts.ts";
 import { type Connection, parseAddress, type SourceSettings } from "../connection.ts";
 import { messageOf, RedisOutcomeUnknownError, translate, UnexpectedReplyError } from "../errors.ts";
 
@@ -157,9 +156,4 @@ export async function readRanges(connection: Pick<Connection, "send">, asked: st
 
 function idsOf(ranges: Ranges): string[] {
   return [...new Set(ranges.flatMap(({ nodes }) => nodes.map(({ id }) => id)))];
-}
-
-/** Resolves when `event` has settled or `timeoutMs` has passed. */
-export async function waitAtMost(clock: Clock, timeoutMs: number, event: Promise<unknown>): Promise<void> {
-  await withTimeout(clock, timeoutMs, event, () => new Error("timeout")).catch(() => {});
 }

@@ -67,6 +67,11 @@ class MasterConnection implements Connection {
     });
   }
 
+  async unsubscribe(channel: string): Promise<void> {
+    await this.#connection.unsubscribe(channel);
+    await this.#confirmation();
+  }
+
   keepAlive(on: boolean): void {
     this.#server?.keepAlive(on);
   }

@@ -88,6 +88,10 @@ class BuiltinConnection implements Connection {
     });
   }
 
+  async unsubscribe(channel: string): Promise<void> {
+    await this.send(["unsubscribe", channel]);
+  }
+
   keepAlive(on: boolean): void {
     this.#keepsAlive = on;
     if (on) this.#socket?.ref();

@@ -5,4 +5,4 @@
 
 local hasInfo, info = pcall(redis.call, 'INFO', 'server')
 local canCount = pcall(redis.call, 'PUBSUB', 'NUMSUB', KEYS[1])
-return { hasInfo and string.find(info, 'run_id:%w') and 1 or 0, canCount and 1 or 0 }
+return { hasInfo and string.find(info, 'run_id:0*[1-9a-zA-Z]') and 1 or 0, canCount and 1 or 0 }

@@ -5,7 +5,11 @@ import { broken, type Finding, good } from "../../../core/diagnostics/finding.ts
 import { type Guard, judgePause, judgeRecovery, paused } from "../../../core/diagnostics/recovery-findings.ts";
 import { RECOVERY_MARKER } from "../keys.ts";
 import type { RedisStoreOptions } from "../options.ts";
-import { Marker, type MarkerState, STARTUP_MS, through } from "../recovery/marker.ts";
+import { Marker, type MarkerState, through, unlessMoved } from "../recovery/marker.ts";
+import { MasterEvidence, routedKeyOf, runIdOf } from "../recovery/master-evidence.ts";
+import { lastLoss } from "../recovery/master-loss.ts";
+import { Master } from "../recovery/master.ts";
+import { STARTUP_MS } from "../recovery/startup.ts";
 import type { ServerCheck } from "../server-check.ts";
 import type { Wakeups } from "../wakeups.ts";
 
@@ -15,6 +19,7 @@ const HIDDEN_IDENTITY = { found: "Holdfast cannot read the server's run_id", adv
 export interface RedisGuard extends Guard {
   /** The marker's key, if the ACL denies it. */
   readonly deniedKey: string | undefined;
+  readonly isCluster: boolean;
   readonly isSharded: boolean;
   /** A sharded endpoint has one marker, which guards only its own shard. */
   readonly coversAllShards: boolean;
@@ -26,7 +31,7 @@ export async function readGuard(
   { masters, isSharded }: ServerCheck,
   { prefix, recoveryMs }: RedisStoreOptions,
 ): Promise<RedisGuard> {
-  const key = markerKey(redis, prefix, masters[0]?.address ?? "");
+  const key = redis.cluster ? routedKeyOf(redis, prefix, masters[0]?.address ?? "") : prefix + RECOVERY_MARKER;
   let deniedKey: string | undefined;
   const reply = await redis.run(READ_IDENTITY, [key], []).catch((error: Error) => {
     if (replyCode(error) === undefined) throw error;
@@ -34,12 +39,13 @@ export async function readGuard(
     return [0, 0];
   });
   const [hasRunId, canCount] = (reply as unknown[]).map(Number);
-  const isIdentified = redis.cluster ? masters.every(({ info }) => info.has("run_id")) : hasRunId === 1;
+  const isIdentified = redis.cluster ? masters.every(({ info }) => runIdOf(info) !== undefined) : hasRunId === 1;
   return {
     recoveryMs,
     events: "a restart or a failover",
     obstacle: isIdentified ? undefined : HIDDEN_IDENTITY,
     deniedKey,
+    isCluster: redis.cluster,
     isSharded,
     coversAllShards: redis.cluster || !isSharded,
     canCountSubscribers: canCount === 1,
@@ -61,7 +67,9 @@ export function judgeGuard(guard: RedisGuard, wakeups: Wakeups, unguarded: reado
   return { ...finding, found: `${pause}; ${describeFlush(guard, wakeups)}` };
 }
 
-function describeFlush({ isSharded, canCountSubscribers }: RedisGuard, { mayBeProxy, obstacle }: Wakeups): string {
+function describeFlush(guard: RedisGuard, { mayBeProxy, obstacle }: Wakeups): string {
+  const { isCluster, isSharded, canCountSubscribers } = guard;
+  if (isCluster && guard.obstacle === undefined) return "a flushed master loses its locks and pauses too";
   if (isSharded || mayBeProxy) return "a flush is not guarded on a server that may be sharded";
   if (obstacle !== undefined)
     return "without a subscription, holders lose their locks in a flush, and grants pause only if no client subscribes";
@@ -70,22 +78,18 @@ function describeFlush({ isSharded, canCountSubscribers }: RedisGuard, { mayBePr
   return `${restored}; without +pubsub|numsub, a pattern subscriber makes a flush cost recoveryMs`;
 }
 
-/** Why the masters grant nothing at the moment. A passive check creates no marker and starts no roll call. */
+type PauseState = Pick<MarkerState, "loss" | "closedMs" | "uptimeMs">;
+
+/** Why the masters grant nothing at the moment. It records a loss, but otherwise creates no marker and starts no roll call. */
 export async function checkPause(
   redis: RedisClient,
   { masters }: ServerCheck,
   options: RedisStoreOptions,
 ): Promise<Finding[]> {
-  const states: MarkerState[] = [];
-  for (const { address, info } of masters) {
-    if (redis.cluster && !info.has("run_id")) continue;
-    const marker = new Marker(markerKey(redis, options.prefix, address), options, new AbortController().signal);
-    const text = redis.cluster ? [...info].map((field) => field.join(":")).join("\n") : "";
-    try {
-      states.push(await marker.check(through(redis, {}), { isPassive: true, info: text }));
-    } catch (error) {
-      if (replyCode(error) !== "MOVED") throw error;
-    }
+  const states: PauseState[] = [];
+  for (const { address } of masters) {
+    const state = await (redis.cluster ? readMasterState(redis, address, options) : readServerState(redis, options));
+    if (state !== undefined) states.push(state);
   }
   const pauses = states.flatMap(({ loss, closedMs }) =>
     closedMs > 0 ? paused("flush", closedMs) : judgePause(loss, options.recoveryMs),
@@ -96,6 +100,24 @@ export async function checkPause(
   return [{ ...good("startup", found), pending: true }];
 }
 
-function markerKey(redis: RedisClient, prefix: string, address: string): string {
-  return prefix + RECOVERY_MARKER + (redis.cluster ? `:${redis.nodeIdOf(address)}` : "");
+async function readServerState(redis: RedisClient, options: RedisStoreOptions): Promise<PauseState | undefined> {
+  const marker = new Marker(options.prefix + RECOVERY_MARKER, options, new AbortController().signal);
+  return await marker.check(through(redis, {}), { isPassive: true }).catch(unlessMoved);
+}
+
+async function readMasterState(
+  redis: RedisClient,
+  address: string,
+  options: RedisStoreOptions,
+): Promise<PauseState | undefined> {
+  const reader = new MasterEvidence(redis, address, options);
+  const found = await reader.readMaster();
+  if (found === undefined) return undefined;
+  const { evidence } = await reader.readRest(found.identity, found.local, undefined);
+  const { loss, isNew } = lastLoss(evidence);
+  const { nowMs, master } = evidence;
+  // The pause begins when a client records it.
+  if (isNew) await new Master(redis, address, false, options, new AbortController().signal).gate.refresh(nowMs);
+  const uptimeMs = nowMs - (master.startedAtMs ?? -Infinity);
+  return { loss: loss && { cause: loss.cause, ageMs: nowMs - loss.atMs }, closedMs: 0, uptimeMs };
 }

@@ -9,20 +9,16 @@ import {
 } from "../../../clients/redis/index.ts";
 import type { OpenOptions } from "../../../core/contract/engine.ts";
 import type { Loss } from "../../../core/contract/recovery-gate.ts";
-import { type Clock, sleep, systemClock } from "../../../runtime/clock.ts";
+import type { Clock } from "../../../runtime/clock.ts";
 import { ConfigError } from "../../../runtime/errors.ts";
 import type { RedisStoreOptions } from "../options.ts";
 import { MARKER } from "../scripts.ts";
-
-/** A holder tries to reconnect at least once a second. */
-export const STARTUP_MS = 2_000;
-/** A restarted master refuses all keys for two seconds, so an earlier client can record the restart only after that. */
-const CLUSTER_STARTUP_MS = 3_000;
+import { pause, STARTUP_MS, startupWaitMs } from "./startup.ts";
 
 /** For the checks of a gate. A caller that waits for one keeps the process alive. */
 export const BACKGROUND: SendOptions = { background: true, priority: PRIORITY.high };
 
-/** Must call `args` for each attempt, because they contain an age. */
+/** Must call `args` whenever it writes the command, because they contain an age. */
 export type RunScript = (script: Script, keys: [string], args: () => readonly string[]) => Promise<unknown>;
 
 export type RecoveryOptions = RedisStoreOptions & Pick<OpenOptions, "onStartup">;
@@ -34,18 +30,20 @@ export interface CheckOptions {
   readonly isPassive?: boolean;
   /** Answers the roll call with this deadline. */
   readonly answer?: { readonly deadline: string; readonly id: string };
-  /** The INFO of the Cluster master that the marker describes, because another master may store it. */
-  readonly info?: string;
 }
 
 export interface MarkerState {
   readonly loss: Loss | undefined;
   /** The time until a roll call ends without all answers; 0 if there is none. */
   readonly closedMs: number;
+  /** The earliest time at which that happens. Monotonic. */
+  readonly closedUntilMs: number | undefined;
   /** The time since the marker was created, which is when its roll call began. */
   readonly ageMs: number;
   /** A lower bound. */
   readonly uptimeMs: number;
+  /** Whether the server is younger than `recoveryMs`, and has not been in use before its marker was created. */
+  readonly mayBeReplacement: boolean;
   /** The error reply, if the server has refused to write the marker. */
   readonly refusal: string | undefined;
 }
@@ -62,7 +60,7 @@ export class Marker {
   #knownAtMs = 0;
   /** When the marker of that reply was created, if it identifies the server. Monotonic. */
   #createdAtMs: number | undefined;
-  #hasWaited = false;
+  #isPastStartup = false;
 
   constructor(
     key: string,
@@ -82,9 +80,9 @@ export class Marker {
   }
 
   /** Rejects with the client's error, or with `ConfigError` if the account may not use the key. */
-  async check(run: RunScript, { channels = [], isPassive, answer, info = "" }: CheckOptions): Promise<MarkerState> {
+  async check(run: RunScript, { channels = [], isPassive, answer }: CheckOptions): Promise<MarkerState> {
     let sentAtMs = 0;
-    // A resent age would say that the former server has served until just now, and so date its loss again.
+    // An age that has waited for a connection would say that the former server has served until just now, and so date its loss again.
     const args = (): string[] => {
       sentAtMs = this.#clock.monotonicMs();
       const known = this.#known;
@@ -99,56 +97,68 @@ export class Marker {
         isPassive === true ? "1" : "",
         answer?.deadline ?? "",
         answer?.id ?? "",
-        info,
       ];
     };
-    const reply = await run(MARKER, [this.key], args).catch((error: unknown) => this.#rethrow(error));
-    const [server, createdAt, lossAt, cause, lossAgeMs, closedMs, ageMs, uptimeMs, refusal] = reply as Reply;
+    const reply = await run(MARKER, [this.key], args).catch((error: unknown) =>
+      Promise.reject(explainDenial(error, this.key)),
+    );
+    const [server, createdAt, lossAt, cause, lossAgeMs, closedMs, ageMs, uptimeMs, mayBeReplacement, refusal] =
+      reply as Reply;
     this.#known = { server, createdAt, lossAt, cause };
     this.#knownAtMs = sentAtMs;
     this.#createdAtMs = server.startsWith("-") || refusal ? undefined : sentAtMs - Number(ageMs);
     return {
-      loss: cause === "restart" || cause === "failover" ? { cause, ageMs: Number(lossAgeMs) } : undefined,
+      loss:
+        cause === "restart" || cause === "failover" || cause === "flush"
+          ? { cause, ageMs: Number(lossAgeMs) }
+          : undefined,
       closedMs: Number(closedMs),
+      // The script has rounded up.
+      closedUntilMs: closedMs === "0" ? undefined : sentAtMs + Number(closedMs) - 1,
       ageMs: Number(ageMs),
       uptimeMs: Number(uptimeMs),
+      mayBeReplacement: mayBeReplacement === "1",
       refusal: refusal || undefined,
     };
   }
 
-  /**
-   * Like `check`, but checks again after a server's first seconds. An empty server looks new until a client that knew
-   * its predecessor has reconnected and recorded the restart.
-   */
+  /** Like `check`, but the first call waits for a new server's startup and then checks again. */
   async checkAfterStartup(run: RunScript, options: CheckOptions): Promise<MarkerState> {
-    const startupMs = options.info === undefined ? STARTUP_MS : CLUSTER_STARTUP_MS;
     const state = await this.check(run, options);
-    if (this.#hasWaited || state.loss !== undefined || state.uptimeMs >= startupMs) return state;
-    const startup = pause(startupMs - state.uptimeMs, this.#closing);
-    this.#onStartup?.(startup);
-    await startup;
-    this.#hasWaited = true;
-    return await this.check(run, options);
+    const waitMs = this.#isPastStartup || state.loss !== undefined ? 0 : this.#startupWaitMs(state);
+    if (waitMs > 0) {
+      const startup = pause(waitMs, this.#closing);
+      this.#onStartup?.(startup);
+      await startup;
+    }
+    const final = waitMs > 0 ? await this.check(run, options) : state;
+    this.#isPastStartup = true;
+    return final;
   }
 
-  #rethrow(error: unknown): never {
-    if (replyCode(error) !== "NOPERM" || !/\bkeys?\b/.test((error as Error).message)) throw error;
-    throw new ConfigError(
-      `the Redis ACL must allow the key ${this.key}, in which Holdfast records restarts and failovers (~PREFIX* covers it and the locks): ${(error as Error).message}`,
-      { cause: error },
-    );
+  #startupWaitMs({ uptimeMs, ageMs, mayBeReplacement }: MarkerState): number {
+    const server = { runId: this.#known.server, uptimeMs, reachableMs: mayBeReplacement ? ageMs : Infinity };
+    return startupWaitMs(server, STARTUP_MS, { clock: this.#clock, recoveryMs: this.#recoveryMs });
   }
+}
+
+/** Returns a `ConfigError` if the account may not use the marker `key`, and otherwise `error`. */
+export function explainDenial(error: unknown, key: string): unknown {
+  if (replyCode(error) !== "NOPERM" || !/\bkeys?\b/.test((error as Error).message)) return error;
+  return new ConfigError(
+    `the Redis ACL must allow the key ${key}, in which Holdfast records restarts and failovers (~PREFIX* covers it and the locks): ${(error as Error).message}`,
+    { cause: error },
+  );
+}
+
+/** A plain URL that leads to one node of a Cluster is unguarded if another node has the marker. */
+export function unlessMoved(error: unknown): undefined {
+  if (replyCode(error) !== "MOVED") throw error;
 }
 
 /** Runs the script on whichever connection leads to its key. */
 export function through(redis: RedisClient, options: SendOptions): RunScript {
-  return (script, keys, args) => sendAgain(() => redis.run(script, keys, args(), options));
+  return (script, keys, lateArgs) => sendAgain(() => redis.run(script, keys, [], { ...options, lateArgs }));
 }
 
-type Reply = [string, string, string, string, string, string, string, string, string];
-
-/** Waits for the server and its other clients, which do not follow a test's clock. */
-export async function pause(ms: number, closing: AbortSignal): Promise<void> {
-  const alive = systemClock.stayAlive();
-  await sleep(systemClock, ms, closing).finally(() => alive.cancel());
-}
+type Reply = [string, string, string, string, string, string, string, string, string, string];

@@ -9,34 +9,40 @@ import type { ScriptRunner } from "../script-runner.ts";
 import type { Wakeups } from "../wakeups.ts";
 
 export interface StoreParts {
-  readonly events: StoreEvents;
   readonly runner: ScriptRunner;
   readonly order: CallOrder;
   readonly wakeups: Wakeups;
   readonly encoder: ArgumentEncoder;
 }
 
-type Withdraw = (name: string, requestId: string) => Promise<void>;
+export interface RestoredStore {
+  /** Undefined while the store is opening, when it has no requests. */
+  parts(): StoreParts | undefined;
+  withdraw(name: string, requestId: string): Promise<void>;
+}
 
 export class Restorer {
-  readonly #parts: StoreParts;
+  readonly #events: StoreEvents;
   readonly #prefix: string;
-  readonly #withdraw: Withdraw;
+  readonly #store: RestoredStore;
 
-  constructor(parts: StoreParts, prefix: string, withdraw: Withdraw) {
+  constructor(events: StoreEvents, prefix: string, store: RestoredStore) {
+    this.#events = events;
     this.#prefix = prefix;
-    this.#withdraw = withdraw;
-    this.#parts = parts;
+    this.#store = store;
   }
 
   /** A grant from before the flush may still be on its way, and must not be delivered after the answer. */
   requeuePending(): void {
-    this.#parts.events.requeuePending?.();
+    this.#events.requeuePending?.();
   }
 
   /** Rejects if a lock is still missing that no other client has taken. */
   async restoreHeld(deadline: string): Promise<void> {
-    const { events, runner, order, wakeups, encoder } = this.#parts;
+    const parts = this.#store.parts();
+    if (parts === undefined) return;
+    const { runner, order, wakeups, encoder } = parts;
+    const events = this.#events;
     // This process's own steals, evictions and takeovers report their effects in their replies.
     await order.settled();
     await yieldToEventLoop();
@@ -53,7 +59,7 @@ export class Restorer {
     for (const [n, { request }] of claims.entries()) {
       const { name, requestId } = request;
       // Its release may have overtaken the restore.
-      if (events.requests?.has(requestId) === false) this.#withdraw(name, requestId).catch(() => {});
+      if (events.requests?.has(requestId) === false) this.#store.withdraw(name, requestId).catch(() => {});
       else if (Number(replies[n]) === 0) events.check(requestId);
     }
     const failure = replies.find((reply) => reply instanceof Error);

@@ -17,24 +17,25 @@ const ANSWER_ID_BYTES = 8;
 type Answer = NonNullable<CheckOptions["answer"]>;
 
 export class RollCall {
-  /** Undefined while the store is opening, when it has no requests. */
-  restorer: Restorer | undefined;
   readonly #redis: RedisClient;
   readonly #options: RedisStoreOptions;
+  readonly #restorer: Restorer;
   readonly #sendAnswer: (answer: Answer) => Promise<unknown>;
-  readonly #closing: AbortSignal;
-  readonly #unanswered = new Set<Answer>();
-  readonly #attempts = new Set<Promise<void>>();
+  readonly #closing = new AbortController();
+  /** The calls that are being answered, and their attempts in progress. */
+  readonly #answers = new Set<Promise<void>>();
+  readonly #attempts = new Set<Promise<boolean>>();
+  #abstentions = 0;
 
   constructor(
     redis: RedisClient,
     options: RedisStoreOptions,
-    closing: AbortSignal,
+    restorer: Restorer,
     sendAnswer: (answer: Answer) => Promise<unknown>,
   ) {
     this.#redis = redis;
     this.#options = options;
-    this.#closing = closing;
+    this.#restorer = restorer;
     this.#sendAnswer = sendAnswer;
   }
 
@@ -49,15 +50,11 @@ export class RollCall {
     return channelStarts(this.#redis, this.#options.prefix).map((start) => start + this.name);
   }
 
-  /** Resolves when the attempts to answer that are in progress have ended. */
-  async attempted(): Promise<void> {
-    await Promise.allSettled(this.#attempts);
-  }
-
   heard(deadline: string): void {
     if (!/^\d+$/.test(deadline)) return;
-    this.restorer?.requeuePending();
-    void this.#answer({ deadline, id: Buffer.from(this.#options.clock.randomBytes(ANSWER_ID_BYTES)).toString("hex") });
+    this.#restorer.requeuePending();
+    const id = Buffer.from(this.#options.clock.randomBytes(ANSWER_ID_BYTES)).toString("hex");
+    void listedIn(this.#answers, this.#answer({ deadline, id }));
   }
 
   /**
@@ -65,29 +62,48 @@ export class RollCall {
    * until their deadline.
    */
   abstain(): void {
-    this.#unanswered.clear();
+    this.#abstentions++;
+  }
+
+  /** Resolves when the attempts to answer that are in progress have ended. */
+  async attempted(): Promise<void> {
+    await Promise.all(this.#attempts);
+  }
+
+  /** Makes a last attempt for each call that has no answer yet, because the other clients are waiting for it. */
+  async finish(): Promise<void> {
+    this.#closing.abort();
+    await Promise.all(this.#answers);
   }
 
   async #answer(answer: Answer): Promise<void> {
+    const { signal } = this.#closing;
     const untilMs = systemClock.monotonicMs() + this.#options.recoveryMs;
     const backoff = new Backoff(systemClock, FIRST_RETRY_MS, MAX_RETRY_MS);
-    this.#unanswered.add(answer);
-    do {
-      const attempt = this.#attempt(answer);
-      this.#attempts.add(attempt);
-      await attempt.catch(ignore);
-      this.#attempts.delete(attempt);
-      if (!this.#unanswered.has(answer)) return;
-      await sleep(systemClock, backoff.next(), this.#closing).catch(ignore);
-    } while (!this.#closing.aborted && systemClock.monotonicMs() < untilMs);
-    this.#unanswered.delete(answer);
+    const abstentions = this.#abstentions;
+    const hasAbstained = (): boolean => this.#abstentions > abstentions;
+    while (!hasAbstained()) {
+      const isLast = signal.aborted || systemClock.monotonicMs() >= untilMs;
+      const hasEnded = await listedIn(this.#attempts, this.#attempt(answer, hasAbstained));
+      if (hasEnded || isLast) return;
+      await sleep(systemClock, backoff.next(), signal).catch(() => {});
+    }
   }
 
-  async #attempt(answer: Answer): Promise<void> {
-    await this.restorer?.restoreHeld(answer.deadline);
-    if (this.#unanswered.has(answer)) await this.#sendAnswer(answer);
-    this.#unanswered.delete(answer);
+  /** Resolves to false if it must be repeated. */
+  async #attempt(answer: Answer, hasAbstained: () => boolean): Promise<boolean> {
+    try {
+      await this.#restorer.restoreHeld(answer.deadline);
+      if (!hasAbstained()) await this.#sendAnswer(answer);
+      return true;
+    } catch {
+      return false;
+    }
   }
 }
 
-function ignore(): void {}
+/** Keeps `work` in `list` until it has settled. */
+export function listedIn<T>(list: Set<Promise<T>>, work: Promise<T>): Promise<T> {
+  list.add(work);
+  return work.finally(() => list.delete(work));
+}

@@ -5,9 +5,12 @@ import {
   type RedisClient,
   RedisReplyError,
   replyCode,
+  type SendOptions,
 } from "../../../clients/redis/index.ts";
 import { type Loss, RecoveryGate, recoveryError } from "../../../core/contract/recovery-gate.ts";
+import { systemClock } from "../../../runtime/clock.ts";
 import { ClosedError } from "../../../runtime/errors.ts";
+import { waitAtMost } from "../../../runtime/timeouts.ts";
 import { toEngineError } from "../errors.ts";
 import { RECOVERY_MARKER } from "../keys.ts";
 import type { Wakeups } from "../wakeups.ts";
@@ -16,17 +19,22 @@ import {
   type CheckOptions,
   Marker,
   type MarkerState,
-  pause,
   type RecoveryOptions,
   type RunScript,
   through,
+  unlessMoved,
 } from "./marker.ts";
-import { RollCall } from "./roll-call.ts";
+import type { Recovery } from "./recovery.ts";
+import type { Restorer } from "./restorer.ts";
+import { listedIn, RollCall } from "./roll-call.ts";
+import { pause } from "./startup.ts";
 
 /** A roll call that takes longer is waiting for a blocked process, and counts as an outage. */
 const ROLL_CALL_PATIENCE_MS = 500;
+/** How long `close` waits for the server to take this client off the roll. */
+const LEAVE_PATIENCE_MS = 500;
 
-export class ServerRecovery {
+export class ServerRecovery implements Recovery {
   readonly rollCall: RollCall;
   readonly #redis: RedisClient;
   readonly #options: RecoveryOptions;
@@ -34,25 +42,32 @@ export class ServerRecovery {
   readonly #closing = new AbortController();
   readonly #marker: Marker;
   readonly #gate: RecoveryGate;
+  /** The runs of the marker's script that are in flight. */
+  readonly #runs = new Set<Promise<unknown>>();
   #isClosed = false;
   #reopening: Promise<void> | undefined;
 
-  constructor(redis: RedisClient, options: RecoveryOptions, wakeups: Wakeups) {
+  constructor(redis: RedisClient, options: RecoveryOptions, wakeups: Wakeups, restorer: Restorer) {
     const { clock, prefix, recoveryMs } = options;
     this.#redis = redis;
     this.#options = options;
     this.#wakeups = wakeups;
     this.#marker = new Marker(prefix + RECOVERY_MARKER, options, this.#closing.signal);
     this.#gate = new RecoveryGate(clock, recoveryMs, () => this.#readLoss());
-    this.rollCall = new RollCall(redis, options, this.#closing.signal, (answer) => this.#check({ answer }));
+    this.rollCall = new RollCall(redis, options, restorer, (answer) => this.#check({ answer }));
   }
 
-  gateOf(_name?: string): RecoveryGate {
+  gateOf(): RecoveryGate {
     return this.#gate;
   }
 
-  guardedMs(_name?: string): number | undefined {
+  guardedMs(): number | undefined {
     return this.#marker.guardedMs();
+  }
+
+  /** request.lua receives this marker as a key instead. */
+  sealOf(): readonly string[] {
+    return [];
   }
 
   async open(): Promise<void> {
@@ -64,7 +79,7 @@ export class ServerRecovery {
   async checkConnection(connection: NewConnection): Promise<void> {
     const options = { channels: this.rollCall.channels, isPassive: true };
     const run: RunScript = (script, keys, args) => connection.run(script, keys, args());
-    await this.#gate.verify(() => this.#marker.check(run, options).then(({ loss }) => loss, unlessMoved));
+    await this.#gate.verify(() => this.#marker.check(run, options).then((state) => this.#lossOf(state), unlessMoved));
   }
 
   /** Starts a roll call if the marker is missing, and resolves when the server is open. Rejects if that takes long. */
@@ -73,10 +88,20 @@ export class ServerRecovery {
     return this.#reopening;
   }
 
-  /** Finishes an answer in progress, because the other clients are waiting for it. */
+  /** A subscriber that disconnects without answering a roll call would keep the server closed. */
   async close(): Promise<void> {
     this.#closing.abort(new ClosedError());
-    await this.rollCall.attempted();
+    const alive = systemClock.stayAlive();
+    await waitAtMost(systemClock, LEAVE_PATIENCE_MS, this.#leaveRoll());
+    await this.rollCall.finish();
+    alive.cancel();
+  }
+
+  /** Afterwards, this client has heard every call that has counted it. */
+  async #leaveRoll(): Promise<void> {
+    // A call that one of them starts must find a subscriber.
+    await Promise.allSettled(this.#runs);
+    await this.#wakeups.leaveRollCalls();
   }
 
   async #pollUntilOpen(): Promise<void> {
@@ -94,12 +119,12 @@ export class ServerRecovery {
 
   async #readLoss(): Promise<Loss | undefined> {
     try {
-      const state = await this.#marker.checkAfterStartup(through(this.#redis, BACKGROUND), {
+      const state = await this.#marker.checkAfterStartup(this.#runner(BACKGROUND), {
         channels: this.rollCall.channels,
-        isPassive: this.#wakeups.isDormant,
+        isPassive: this.#wakeups.isDormant || this.#closing.signal.aborted,
       });
       this.#isClosed = state.closedMs > 0;
-      return state.loss;
+      return this.#lossOf(state);
     } catch (error) {
       if (replyCode(error) === "MOVED") return undefined;
       throw toEngineError(error);
@@ -109,17 +134,24 @@ export class ServerRecovery {
   /** The gate learns the result too: the answers to a roll call can bring back a loss that the flush had erased. */
   async #check(options: CheckOptions): Promise<MarkerState> {
     const { channels } = this.rollCall;
-    const checking = this.#marker.check(through(this.#redis, { priority: PRIORITY.high }), { ...options, channels });
+    const isPassive = this.#closing.signal.aborted;
+    const checking = this.#marker.check(this.#runner({ priority: PRIORITY.high }), { ...options, channels, isPassive });
     await this.#gate
-      .verify(async () => (await checking).loss)
+      .verify(async () => this.#lossOf(await checking))
       .catch((error: unknown) => Promise.reject(toEngineError(error)));
     return await checking;
   }
-}
 
-/** A plain URL that leads to one node of a Cluster is unguarded if another node has the marker. */
-function unlessMoved(error: unknown): undefined {
-  if (replyCode(error) !== "MOVED") throw error;
+  /** A roll call that ends without all answers becomes a loss, which another client may be the one to record. */
+  #lossOf({ loss, closedUntilMs }: MarkerState): Loss | undefined {
+    if (closedUntilMs !== undefined) this.#gate.expectLoss(closedUntilMs);
+    return loss;
+  }
+
+  #runner(options: SendOptions): RunScript {
+    const run = through(this.#redis, options);
+    return (script, keys, args) => listedIn(this.#runs, run(script, keys, args));
+  }
 }
 
 function ignore(): void {}

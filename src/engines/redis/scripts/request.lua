@@ -10,10 +10,11 @@
 --            TTL in ms while pending
 --            'w' wait, 'd' wait and be dropped after a disconnection, 'n' do not wait or 's' steal
 --            client: the channel of the caller's process, a space and a description. It is last because it may contain NUL.
+-- then     in a Cluster, optionally the key and the expected text of the master's local marker; see recovery/master.ts
 -- Returns  for each request its token (held), 'p' .. the ms until the next check (pending), 'b' (busy) or, as in renew.lua, how
 --          an earlier copy has ended. 'p' and 'b' are followed by a space and the description of a holder, if known. Wake-ups for
---          the caller's process follow the answers. A single entry is returned without the list. Unless the marker is open, the
---          script does nothing but steal, and the answer to other requests is 'q'; see recovery/marker.lua.
+--          the caller's process follow the answers. A single entry is returned without the list. Unless the marker is open or
+--          as expected, the script does nothing but steal, and the answer to other requests is 'q'; see recovery/marker.lua.
 
 local call, KEYS, ARGV = redis.call, KEYS, ARGV
 local time = call('TIME')
@@ -23,6 +24,10 @@ local count, isClosed = #KEYS, false
 if HAS_MARKER then
   isClosed = string.byte(call('MGET', KEYS[count])[1] or ' ') ~= 111 -- 'o'
   count = count - 1
+elseif #ARGV > count + 1 then
+  -- The marker has another slot, so it cannot be among the keys. If it has left this master, the client's checks remain.
+  local marker = redis.pcall('MGET', ARGV[count + 1])
+  isClosed = not marker.err and marker[1] ~= ARGV[count + 2]
 end
 
 -- Free names first, without the code of the queue: their whole state is one string. See queue/storage.lua.

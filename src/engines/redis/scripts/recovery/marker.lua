@@ -4,21 +4,20 @@
 -- ARGV[1]   the server, as this script last returned it to the caller, or ''       ARGV[2]  how many ms ago
 -- ARGV[3]   the marker's createdAt at that time       ARGV[4]  its lossAt       ARGV[5]  its cause
 -- ARGV[6]   recoveryMs
--- ARGV[7]   the channels for a roll call, separated by spaces, or '' in a Cluster
+-- ARGV[7]   the channels for a roll call, separated by spaces, or '' for none
 -- ARGV[8]   '1' to leave a flush to a later check, because the caller's subscription may be down
 -- ARGV[9]   the deadline of the roll call that the caller answers, or ''       ARGV[10]  a unique id of that answer
--- ARGV[11]  in a Cluster, the INFO of the master that the marker describes; otherwise ''
 -- Returns   the server, createdAt, lossAt, cause, and the ms since lossAt; the ms until a closed marker opens, and since it was
---           created; the ms for which the server, and the one that stores the marker, have run; the error of a refused write, or ''
+--           created; the ms for which the server has run; '1' if it may be an empty replacement; the error of a refused write, or ''
 --
 -- The marker is one line of fields, separated by spaces. Times are microseconds of the server's clock.
 --   state       'open', or 'closed' during a roll call; request.lua and restore.lua read it
 --   runId       run_id, or '-' if no client may read it
 --   formerId    master_replid2, which a promotion sets, or '-'
---   lossAt      the last restart or failover, or 0
---   cause       'restart', 'failover' or '-'
+--   lossAt      the last restart, failover or unanswered roll call, or 0
+--   cause       'restart', 'failover' or '-'. An unanswered roll call is stored as 'restart', and returned as 'flush'.
 --   createdAt
---   deadline    when a roll call ends without all answers
+--   deadline    when a roll call ends without all answers; 0 once that has happened
 --   unanswered  the number of subscribers that have not answered yet
 --   answers     the ids of the answers so far, each followed by a comma
 
@@ -26,7 +25,7 @@ local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 local knownServer, knownAt = ARGV[1], now - ARGV[2] * 1000
 local knownCreatedAt, knownLossAt, knownCause = tonumber(ARGV[3]), tonumber(ARGV[4]), ARGV[5]
-local channels, isCluster = ARGV[7], ARGV[11] ~= ''
+local channels = ARGV[7]
 
 -- The reply, or nothing if the server denies the command or does not have it.
 local function optional(...)
@@ -34,20 +33,18 @@ local function optional(...)
   if hasRun and not (type(reply) == 'table' and reply.err) then return reply end
 end
 
-local info = isCluster and ARGV[11] or (optional('INFO', 'server') or '') .. (optional('INFO', 'replication') or '')
+local info = (optional('INFO', 'server') or '') .. (optional('INFO', 'replication') or '')
 if string.find(info, 'role:slave', 1, true) then return redis.error_reply('READONLY the server is a replica.') end
-local runId = string.match(info, 'run_id:(%w+)') or '-'
+local runId = string.match(info, 'run_id:(0*[1-9a-zA-Z]%w*)') or '-' -- some services report zeros
 local formerId = string.match(info, 'master_replid2:(0*[1-9a-f]%x*)') or '-'
 
 -- The server subtracts two times in whole seconds, so it may have run for a second less.
-local function startOf(itsInfo)
-  local uptime = string.match(itsInfo, 'uptime_in_seconds:(%d+)')
-  return uptime and now - math.max(0, uptime - 1) * 1000000
-end
+local uptime = string.match(info, 'uptime_in_seconds:(%d+)')
+local startedAt = uptime and now - math.max(0, uptime - 1) * 1000000
 
-local startedAt = startOf(info)
--- An earlier client cannot record a restart before the master that stores the marker is back too.
-local recordableAt = math.max(startedAt or 0, isCluster and startOf(optional('INFO', 'server') or '') or 0)
+local function hasBeenFlushed()
+  return string.find(optional('INFO', 'commandstats') or '', 'cmdstat_flush%l+:calls=[1-9]')
+end
 
 -- A master forgets its formerId when it frees its backlog, which is no change.
 local function differs(otherRunId, otherFormerId)
@@ -105,9 +102,7 @@ local function callRoll(hasWitness)
   if marker.unanswered > 0 then return end
   -- Without any subscriber, the holders of a server that was in use cannot be reached. A new client that may not call them has
   -- only the statistics to tell a flushed server from an unused one.
-  if hasWitness or not hasCalled and string.find(optional('INFO', 'commandstats') or '', 'cmdstat_flush%l+:calls=[1-9]') then
-    marker.unanswered = 1
-  end
+  if hasWitness or not hasCalled and hasBeenFlushed() then marker.unanswered = 1 end
 end
 
 local function answer(id)
@@ -115,9 +110,14 @@ local function answer(id)
   marker.unanswered, marker.answers = marker.unanswered - 1, marker.answers .. id .. ','
 end
 
+-- A holder that has not answered has lost its locks, and its lease may be longer than the call.
+local function giveUpRollCall()
+  marker.unanswered, marker.deadline = 0, 0
+  if marker.lossAt < marker.createdAt then marker.lossAt, marker.cause = math.min(marker.createdAt, now), 'restart' end
+end
+
 local knewAnother = differs(string.match(knownServer, '^(%S+) (%S+)$'))
--- A Cluster has one marker for each node, so a promoted replica has none yet.
-if differs(marker.runId, marker.formerId) or isCluster and isNew and formerId ~= '-' then recordLoss(0) end
+if differs(marker.runId, marker.formerId) then recordLoss(0) end
 if knewAnother then
   if marker.lossAt < knownAt then
     recordLoss(knownAt)
@@ -126,7 +126,7 @@ if knewAnother then
   end
 elseif marker.createdAt ~= knownCreatedAt and knownLossAt > marker.lossAt then
   -- A flush has erased the record of that loss.
-  marker.lossAt, marker.cause = knownLossAt, knownCause
+  marker.lossAt, marker.cause = knownLossAt, knownCause == 'flush' and 'restart' or knownCause
 end
 -- The clock may have been set back.
 marker.lossAt = math.min(marker.lossAt, now)
@@ -139,14 +139,19 @@ if not isPostponed then
     save()
     if refusal == '' then callRoll(knownServer ~= '' and not knewAnother) end
   end
+  if now >= marker.deadline and marker.unanswered > 0 then giveUpRollCall() end
   if tonumber(ARGV[9]) == marker.deadline then answer(ARGV[10]) end
-  if now >= marker.deadline or marker.unanswered == 0 then marker.unanswered, marker.answers = 0, '' end
+  if marker.unanswered == 0 then marker.answers = '' end
   save()
 end
 
+local cause = marker.deadline == 0 and marker.lossAt == marker.createdAt and 'flush' or marker.cause
+-- A server that has been flushed was in use.
+local mayBeReplacement = startedAt and now < startedAt + ARGV[6] * 1000 and not hasBeenFlushed()
+
 local function text(number) return string.format('%.0f', number) end
 return {
-  runId .. ' ' .. formerId, text(marker.createdAt), text(marker.lossAt), marker.cause, text(math.floor((now - marker.lossAt) / 1000)),
+  runId .. ' ' .. formerId, text(marker.createdAt), text(marker.lossAt), cause, text(math.floor((now - marker.lossAt) / 1000)),
   text(marker.unanswered > 0 and math.ceil((marker.deadline - now) / 1000) or 0), text((now - marker.createdAt) / 1000),
-  text((now - recordableAt) / 1000), refusal,
+  text((now - (startedAt or 0)) / 1000), mayBeReplacement and '1' or '', refusal,
 }
