@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { scheduleSelector } from "../../src/cli/schedule.ts";
 import { parseCommandLine } from "../../src/cli/usage.ts";
 import { markersOf } from "../../src/jobs/records/hold-markers.ts";
-import { findJob } from "../../src/jobs/records/job-directory.ts";
+import { findJob } from "../../src/jobs/wrappers.ts";
 import { JobRecords } from "../../src/jobs/records/job-records.ts";
 import { memory } from "../../src/engines/memory/index.ts";
 import { connect, describeJob, listJobs, scheduleJob } from "../../src/index.ts";
