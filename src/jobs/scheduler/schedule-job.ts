@@ -16,6 +16,7 @@ import { usesHostZone } from "../checks/recorded-zone.ts";
 import { checkSchedule, checkUnambiguous, IS_INTERVAL, ticksOf } from "../calendar/schedule.ts";
 import { checkJobRequest, processWarnings, RUN_OPTIONS } from "../run/scheduled-jobs.ts";
 import { JobStart } from "./job-start.ts";
+import { asOnlySchedule } from "./live-schedules.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 import { TickRun } from "./tick-run.ts";
 import { ticksAfter } from "./tick-timer.ts";
@@ -28,7 +29,8 @@ import { runTrigger } from "./triggered-run.ts";
  * continues. It keeps the process alive.
  * @param locks A lock manager, or a wrapper that forwards `oncePer` and `jobStatus`.
  * @returns Resolves when `signal` aborts or the manager begins to shut down, after a run in progress has ended.
- * @throws `ConfigError` or `TypeError` for an invalid argument; `NotSupportedError` without scheduled jobs;
+ * @throws `ConfigError` or `TypeError` for an invalid argument; `ConfigError` if the manager already has a schedule with
+ * this name whose `signal` has not aborted; `NotSupportedError` without scheduled jobs;
  * `ClosedError` if the manager is already closed. It rejects only at the start, which includes the first response of the
  * store: without `timeZone`, the host's zone must give the ticks of the job's recorded one.
  * @example
@@ -87,7 +89,8 @@ export async function scheduleJob(
     ...reporters(name, options, requests),
   };
   // The runs outlive any lock under which the schedule was started.
-  await keeper.during(nesting.outside(() => runSchedule(job, ticks(startMs, EXACT), refusal)));
+  const run = (): Promise<void> => nesting.outside(() => runSchedule(job, ticks(startMs, EXACT), refusal));
+  await keeper.during(asOnlySchedule(job, run));
   refusal.signal.throwIfAborted();
 }
 
