@@ -1,11 +1,16 @@
 /** What a callback has thrown, as text that can be logged and stored. */
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { printable } from "../../runtime/errors.ts";
 import { withoutSecrets } from "../../runtime/secrets.ts";
 import type { JobError } from "../job.ts";
+import { withoutArguments } from "./command-line.ts";
 
 const MAX_NAME_LENGTH = 40;
 const MAX_MESSAGE_LENGTH = 200;
+/** The process remembers its last warnings, and the error of a command can contain a megabyte of its output. */
+const MAX_WARNING_LENGTH = 1_000;
+const MAX_REASONS = 8;
+const MAX_REASON_DEPTH = 3;
 /** Redaction sees this much, so that it finds a secret of which the stored part has only the beginning. */
 const MAX_SEARCHED_LENGTH = 5_000;
 
@@ -20,21 +25,39 @@ const CREDENTIALS = [
   /((?:password|passwd|pwd|secret|token|api[-_]?key|access[-_]?key|authorization)["']?\s*[=:]\s*)(?:"[^"]*"|'[^']*'|(?:Basic |Bearer )?\S+)/gi,
 ];
 
-/** A callback can throw any value, including one that has no `toString`. */
+/** The message for a warning, which is bounded and redacted like a stored one. */
 export function messageOf(error: unknown): string {
-  return error instanceof Error && typeof error.message === "string" ? error.message : inspect(error, { depth: 0 });
+  return storable(reasonOf(error), MAX_WARNING_LENGTH);
 }
 
 /** Undefined for the error of a command, which has only its exit code. */
 export function errorOf(error: unknown): JobError | undefined {
-  const message = messageOf(error);
-  if (message === "" && Object.hasOwn(Object(error), "exitCode")) return undefined;
-  return { name: storable(classOf(error), MAX_NAME_LENGTH), message: storable(message, MAX_MESSAGE_LENGTH) };
+  if (isError(error) && error.message === "" && Object.hasOwn(error, "exitCode")) return undefined;
+  return { name: storable(classOf(error), MAX_NAME_LENGTH), message: storable(reasonOf(error), MAX_MESSAGE_LENGTH) };
+}
+
+/**
+ * A callback can throw any value, including one that has no `toString`. Only an error without a message is explained by
+ * the errors within it, because users wrap an error to keep its message out of the store.
+ */
+function reasonOf(error: unknown, depth = 0): string {
+  if (!isError(error) || typeof error.message !== "string") return inspect(error, { depth: 0 });
+  if (error.message !== "") return withoutArguments(error.message, error);
+  // Node.js has one of `errors` for each address of a host. Sequelize keeps the driver's error in `original`.
+  const { errors, original, cause = original, code } = error as Error & Record<string, unknown>;
+  const inner: unknown[] = Array.isArray(errors) ? errors.slice(0, MAX_REASONS) : [cause];
+  const reasons = depth < MAX_REASON_DEPTH ? inner.filter(isError).map((each) => reasonOf(each, depth + 1)) : [];
+  return reasons.filter((reason) => reason !== "").join("; ") || (typeof code === "string" ? code : "");
+}
+
+/** Under Jest, the errors of Node.js come from another realm. */
+function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
 }
 
 /** Many subclasses of `Error` do not set `name`. */
 function classOf(error: unknown): string {
-  if (!(error instanceof Error)) return typeof error;
+  if (!isError(error)) return typeof error;
   const { name }: { readonly name: unknown } = error;
   return name === "Error" ? error.constructor.name || name : String(name);
 }

@@ -1,0 +1,104 @@
+/** What the warning and the history say about the error of a job. */
+import assert from "node:assert/strict";
+import { exec, execFile, execFileSync, execSync } from "node:child_process";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { freePort } from "../../servers/free-port.ts";
+import { describeJob } from "../../src/index.ts";
+import { createFleet, HOUR } from "./replicas.ts";
+
+setFlagsFromString("--expose-gc");
+const collect = runInNewContext("gc");
+
+/** Lets a scheduled run throw the error of `work`. Resolves to its stored message, which the warning must contain. */
+async function storedMessage(work) {
+  const error = await (async () => await work())().then(assert.fail, (thrown) => thrown);
+  const { clock, start, messages } = createFleet();
+  const { locks } = await start({ onError: undefined }, () => Promise.reject(error));
+  await clock.advance(HOUR);
+  const { message } = (await describeJob(locks, "job")).lastRun.error;
+  assert.deepEqual(
+    messages.map((each) => each.split(" failed: ").slice(1).join(" failed: ")),
+    [message],
+  );
+  return message;
+}
+
+test("a refused connection to a host with two addresses has both reasons", async () => {
+  const port = await freePort();
+  const addresses = [
+    { address: "127.0.0.1", family: 4 },
+    { address: "::ffff:127.0.0.1", family: 6 },
+  ];
+  const lookup = (_host, _options, done) => done(null, addresses);
+  const message = await storedMessage(() => once(connect({ host: "localhost", port, lookup }), "connect"));
+  assert.match(message, /^connect ECONNREFUSED 127\.0\.0\.1:\d+; connect E\w+ ::ffff:127\.0\.0\.1:\d+/);
+});
+
+test("only an error without a message is explained by the errors within it", async () => {
+  const refused = new AggregateError([new Error("a"), new Error("password=b")]);
+  const cyclic = Object.assign(new Error(), { code: "ELOOP" });
+  cyclic.cause = cyclic;
+  for (const [error, expected] of [
+    [refused, "a; password=***"],
+    [new Error("", { cause: refused }), "a; password=***"],
+    [Object.assign(new Error(), { original: refused }), "a; password=***"],
+    [runInNewContext("new AggregateError([new Error('a')])"), "a"],
+    [cyclic, "ELOOP"],
+    [new Error("safe", { cause: refused }), "safe"],
+    [new AggregateError([refused], "safe"), "safe"],
+  ])
+    assert.equal(await storedMessage(() => Promise.reject(error)), expected);
+});
+
+test(
+  "the arguments of a child process are omitted, and its output stays",
+  { skip: process.platform === "win32" },
+  async () => {
+    const script = "echo denied >&2; exit 2";
+    const wrapped = (cause) => Promise.reject(new Error(`backup: ${cause.message}`, { cause }));
+    for (const secret of ["-pSECRET", "key\nSECRET"]) {
+      const [words, line] = [["-c", script, secret], `sh -c '${script}' '${secret}'`];
+      for (const [work, expected] of [
+        [() => promisify(execFile)("sh", words), "Command failed: sh *** denied"],
+        [() => promisify(exec)(line), "Command failed: sh *** denied"],
+        [() => execFileSync("sh", words, { stdio: "pipe" }), "Command failed: sh *** denied"],
+        [() => execSync(line, { stdio: "ignore" }), "Command failed: sh ***"],
+        [() => execSync(`KEY=SECRET ${line}`, { stdio: "pipe", encoding: "utf8" }), "Command failed: *** denied"],
+        [() => promisify(exec)(line).catch(wrapped), "backup: Command failed: sh *** denied"],
+      ])
+        assert.equal(await storedMessage(work), expected);
+    }
+  },
+);
+
+test("the arguments are also omitted from a report of execa, or a copied one", async () => {
+  for (const report of [
+    "Command failed",
+    "Command failed with exit code 2",
+    "Command failed with ENOENT",
+    "Command timed out after 5000 milliseconds",
+    "Command was killed with SIGTERM (Termination)",
+  ]) {
+    const work = () => Promise.reject(new Error(`${report}: mysqldump -pSECRET\n\ndenied`));
+    assert.equal(await storedMessage(work), `${report}: mysqldump *** denied`);
+  }
+});
+
+test("warnings do not keep long messages in the heap", async () => {
+  const { clock, start, messages } = createFleet();
+  const warnings = [];
+  const heapMb = () => (collect(), process.memoryUsage().heapUsed / 1e6);
+  await start({ onError: undefined, onWarning: (warning) => warnings.push(warning) }, () =>
+    Promise.reject(new Error(Buffer.alloc(500_000, "x").toString())),
+  );
+  const beforeMb = heapMb();
+  await clock.advance(40 * HOUR);
+  assert.deepEqual([warnings.length, messages], [40, []]);
+  assert.ok(heapMb() - beforeMb < 10);
+  assert.ok(warnings.every(({ message }) => message.length < 1_100));
+});
