@@ -1,11 +1,13 @@
-/** The memory of many schedules that start together. */
+/** The cost of many jobs that start together, share a tick or are listed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { memory } from "../../src/engines/memory/index.ts";
-import { connect, scheduleJob } from "../../src/index.ts";
+import { connect, listJobs, scheduleJob } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/index.ts";
+import { track } from "../core/unreliable-store.ts";
+import { createFleet, MINUTE } from "./replicas.ts";
 
 const ZONES = ["UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Sydney"];
 
@@ -34,3 +36,74 @@ for (const [kind, scheduleOf] of Object.entries({
     assert.ok(usedMb < 20, `${usedMb} MB`);
   });
 }
+
+const JOBS = 300;
+const LANES = 256;
+
+/** Schedules `JOBS` jobs, and stops a millisecond before their tick. */
+async function beforeSharedTick(work) {
+  const { clock, join } = createFleet();
+  const { locks, link } = await join();
+  const reports = [];
+  const report = ({ message }) => reports.push(message);
+  const stops = Array.from({ length: JOBS }, () => new AbortController());
+  const schedules = stops.map(({ signal }, n) =>
+    track(scheduleJob(locks, `job ${n}`, { cron: "* * * * *", signal, onError: report, onWarning: report }, work)),
+  );
+  await clock.advance(MINUTE - 1);
+  link.calls.length = 0;
+  return { clock, link, reports, stops, schedules };
+}
+
+test("a shared tick bounds the steps before the callbacks, and not the callbacks", async () => {
+  let started = 0;
+  const { clock, link, reports } = await beforeSharedTick(() => (started++, new Promise(() => {})));
+  link.latencyMs = 10;
+  await clock.advance(5);
+  assert.equal(new Set(link.calls.map(([, name]) => /job \d+/.exec(name)?.[0]).filter(Boolean)).size, LANES);
+  await clock.advance(1_000);
+  assert.deepEqual([started, reports], [JOBS, []]);
+});
+
+test("the jobs of a shared tick all run after an outage, once", async () => {
+  let runs = 0;
+  const { clock, link, reports } = await beforeSharedTick(() => runs++);
+  link.isDown = true;
+  await clock.advance(1_000);
+  link.isDown = false;
+  await clock.advance(10_000);
+  assert.deepEqual([runs, reports], [JOBS, []]);
+});
+
+test("a schedule that stops while its tick waits for a turn ends at once, and reports the tick", async () => {
+  let runs = 0;
+  const { clock, link, reports, stops, schedules } = await beforeSharedTick(() => runs++);
+  link.latencyMs = 100;
+  await clock.advance(5);
+  const begun = new Set(link.calls.map(([, name]) => name));
+  const waiting = stops.findIndex((_, n) => !begun.has(`job ${n}`));
+  stops[waiting].abort();
+  await clock.advance(1);
+  assert.equal(schedules[waiting].status, "resolved");
+  link.latencyMs = 0;
+  await clock.advance(1_000);
+  assert.deepEqual([runs, reports.length], [JOBS - 1, 1]);
+  assert.match(reports[0], /stopped while period .* was waiting to run/);
+});
+
+test("the cost of a listing does not depend on the number of past runs", async () => {
+  const { locks, store, link } = await createFleet().join();
+  const names = store.names.bind(store);
+  store.names = async function* (prefix) {
+    for await (const name of names(prefix)) yield (link.calls.push(["name", name]), name);
+  };
+  let batches = 0;
+  async function readsAfter(count) {
+    while (batches < count) await locks.oncePer("billing", { period: "1d", runKey: `batch ${batches++}` }, () => {});
+    link.calls.length = 0;
+    assert.equal((await listJobs(locks)).length, 1);
+    assert.deepEqual(await listJobs(locks, { prefix: "other" }), []);
+    return link.calls.length;
+  }
+  assert.equal(await readsAfter(2), await readsAfter(50));
+});

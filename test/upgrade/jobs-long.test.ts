@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
-import { connect, describeJob } from "../../src/index.ts";
+import { connect, describeJob, listJobs } from "../../src/index.ts";
 import { RECORD_ENGINES, SHARED_ENGINES, startStore } from "../support/stores.ts";
 import { releaseModule } from "./release-module.ts";
 
@@ -30,6 +30,20 @@ for (const engine of [...SHARED_ENGINES, "dynamodb"]) {
       await Promise.all([old?.close(), current?.close()]);
       await store?.stop();
     });
+
+    // 2f4b707 lacks these engines.
+    const hasOldRecords = ![...RECORD_ENGINES, "dynamodb"].includes(engine);
+
+    // It comes first, while no job has a history. The other two engines list only the jobs of their index.
+    if (hasOldRecords && !["redlock", "zookeeper"].includes(engine)) {
+      test("a store that only 2f4b707 has used lists its jobs", async () => {
+        await writeWithoutHistory("listed", daily);
+        assert.deepEqual(
+          (await listJobs(current)).map(({ name }) => name),
+          ["listed"],
+        );
+      });
+    }
 
     test("each period and run key runs once, whichever release comes first", async () => {
       const runs = [];
@@ -56,8 +70,7 @@ for (const engine of [...SHARED_ENGINES, "dynamodb"]) {
       }
     });
 
-    // 2f4b707 lacks these engines.
-    if ([...RECORD_ENGINES, "dynamodb"].includes(engine)) return;
+    if (!hasOldRecords) return;
 
     async function writeWithoutHistory(name, options, callback: () => unknown = () => {}) {
       const locks = await withoutHistory.connect(store.url, { label: "stored" });

@@ -46,13 +46,20 @@ async function jobNames({ engine }: Requests): Promise<Set<string>> {
     const shards = await Promise.all(Array.from({ length: SHARDS }, (_, shard) => indexOf(markers, shard).read()));
     return new Set(shards.flatMap((shard) => shard?.value ?? []));
   }
+  const names = await namesUnder(engine, HISTORY_PREFIX);
+  // Release 0.3.0 kept no history. Its schedules cannot be listed without the claims of all runs, which share their prefix.
+  return names.size > 0 ? names : await namesUnder(engine, `${JOB_RECORD_PREFIX}[`);
+}
+
+/** The jobs that have a history or a window schedule among the markers that start with `prefix`. */
+async function namesUnder(engine: Requests["engine"], prefix: string): Promise<Set<string>> {
   const names = new Set<string>();
-  for await (const marker of engine.names(JOB_RECORD_PREFIX)) {
+  for await (const marker of engine.names(prefix)) {
     const literal = /^(?:last[01]:)?\[("(?:[^"\\]|\\.)*")\]$/s.exec(marker.slice(JOB_RECORD_PREFIX.length))?.[1];
     if (literal !== undefined) names.add(JSON.parse(literal) as string);
     else if (marker.startsWith(HISTORY_PREFIX)) {
       // The marker's name is a digest.
-      const history = parseVersioned<JobHistory>(await markers.get(marker));
+      const history = parseVersioned<JobHistory>(await markersOf(engine).get(marker));
       if (history !== undefined) names.add(history.value.name);
     }
   }

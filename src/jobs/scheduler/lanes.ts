@@ -1,17 +1,84 @@
-/** Bounds the load of a manager's schedules, so that a thousand that start together cannot delay its renewals. */
+/** Bounds the load of a manager's schedules, of which thousands can start together or share a tick. */
 import type { Requests } from "../../core/locks/manager/requests.ts";
+import { whenAborted } from "../../runtime/abort.ts";
+import type { ScheduledJob } from "./scheduled-job.ts";
 
-const LANES = 16;
+/** So few that bookkeeping cannot delay the manager's renewals. */
+const BOOKKEEPING_LANES = 16;
+/**
+ * So few that the steps fit in a small heap, and so many that the ticks which wait for a slow or unavailable shard
+ * seldom delay the others.
+ */
+const TICK_LANES = 256;
 
-const lanesOf = new WeakMap<Requests, Promise<unknown>[]>();
+const lanesOf = new WeakMap<Requests, { readonly bookkeeping: Lanes; readonly ticks: Lanes }>();
 
-/** Starts `work` when the work that was passed `LANES` calls earlier has settled. */
+/** For a step that a schedule makes at its start, or to find a trigger. */
 export function inTurn<T>(requests: Requests, work: () => Promise<T>): Promise<T> {
-  const lanes = lanesOf.get(requests) ?? Array.from({ length: LANES }, (): Promise<unknown> => Promise.resolve());
-  lanesOf.set(requests, lanes);
-  const result = Promise.resolve(lanes.shift()).then(work);
-  lanes.push(result.then(ignore, ignore));
-  return result;
+  return lanesFor(requests).bookkeeping.run(work);
 }
 
-function ignore(): void {}
+/**
+ * For a step of a tick. It must call `leave` before the job's callback, which may run for hours or wait for another job.
+ * Rejects with the reason of `stop` if that aborts before the step's turn.
+ */
+export function inTickLane<T>({ requests, stop }: ScheduledJob, step: (leave: () => void) => Promise<T>): Promise<T> {
+  return lanesFor(requests).ticks.run(step, stop);
+}
+
+function lanesFor(requests: Requests): { readonly bookkeeping: Lanes; readonly ticks: Lanes } {
+  const lanes = lanesOf.get(requests) ?? { bookkeeping: new Lanes(BOOKKEEPING_LANES), ticks: new Lanes(TICK_LANES) };
+  lanesOf.set(requests, lanes);
+  return lanes;
+}
+
+/** Admits work in the order of its arrival. */
+class Lanes {
+  #free: number;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(count: number) {
+    this.#free = count;
+  }
+
+  /** `work` has its lane until it settles or calls `leave`. */
+  async run<T>(work: (leave: () => void) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    if (this.#free > 0) this.#free--;
+    else await this.#wait(signal);
+    let hasLeft = false;
+    const leave = (): void => {
+      if (!hasLeft) this.#passOn();
+      hasLeft = true;
+    };
+    try {
+      return await work(leave);
+    } finally {
+      leave();
+    }
+  }
+
+  #wait(signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const admit = (): void => {
+        stopListening?.();
+        resolve();
+      };
+      const withdraw = (): void => {
+        this.#waiting.delete(admit);
+        reject(signal?.reason);
+      };
+      const stopListening = signal && whenAborted(signal, withdraw);
+      this.#waiting.add(admit);
+    });
+  }
+
+  #passOn(): void {
+    const [admit] = this.#waiting;
+    if (admit === undefined) this.#free++;
+    else {
+      this.#waiting.delete(admit);
+      admit();
+    }
+  }
+}

@@ -13,6 +13,7 @@ import { missedWarning } from "../checks/lost-work.ts";
 import { type Occurrence, occurrenceAt } from "../calendar/schedule.ts";
 import { SCHEDULER } from "../run/scheduled-jobs.ts";
 import { MAY_HAVE_RUN, mayHaveLostClaim } from "./job-start.ts";
+import { inTickLane } from "./lanes.ts";
 import { maxPollMsOf, type Next, poll } from "./polling.ts";
 import { reportDeadRun, type ScheduledJob } from "./scheduled-job.ts";
 import { decide, stateOf, type TickFacts } from "./tick-decision.ts";
@@ -61,7 +62,7 @@ export class TickRun {
     const { requests, name, warn, fail } = this.#job;
     requests.lifecycle.finishBeforeClose(this.#reported.promise);
     const ending = await poll(this.#job, {
-      step: () => this.#step(),
+      step: () => inTickLane(this.#job, (leaveLane) => this.#step(leaveLane)),
       fail: (error) => fail(error, this.#tick),
       maxPollMs: this.#maxPollMs,
       untilMs: this.#tick.endMs,
@@ -72,7 +73,7 @@ export class TickRun {
     this.#reported.resolve();
   }
 
-  async #step(): Promise<Next> {
+  async #step(leaveLane: () => void): Promise<Next> {
     const { locks, requests, name, storedName, schedule, stop, fail } = this.#job;
     const occurrence = await occurrenceAt(schedule, this.#tick.startMs);
     const status = await unlessAborted(locks.jobStatus(name, this.#options), stop);
@@ -82,7 +83,7 @@ export class TickRun {
     // The holder may have died before it recorded the start of the tick.
     if (facts.hasEnded && facts.state === "running") this.#job.watchedFromMs = this.#tick.endMs;
     const decision = decide(facts);
-    if (decision === "attempt") return await this.#attempt(facts.mayWait, occurrence);
+    if (decision === "attempt") return await this.#attempt(facts.mayWait, occurrence, leaveLane);
     if (decision === "poll") return "poll";
     if (decision === "await-retry") return { pauseMs: Math.min(facts.retryInMs, CLOCK_CHECK_MS) };
     if (decision === "report-failed-start") fail(this.#startError, this.#tick);
@@ -125,7 +126,7 @@ export class TickRun {
   }
 
   /** Rejects only if the callback has not started. */
-  async #attempt(mayWait: boolean, { id }: Occurrence): Promise<Next> {
+  async #attempt(mayWait: boolean, { id }: Occurrence, leaveLane: () => void): Promise<Next> {
     const job = this.#job;
     const rules: SchedulerRules = {
       startedBy: "tick",
@@ -139,7 +140,7 @@ export class TickRun {
     // The manager's default suits its HTTP handlers rather than a job.
     const storeWaitMs = job.options.storeWaitMs ?? Math.max(this.#tick.endMs - job.requests.clock.wallMs(), 1);
     const options = { ...this.#options, waitMs: 0, storeWaitMs, [SCHEDULER]: rules };
-    const run = new WatchedCallback(job, this.#tick, (error) => this.#reportRun(error));
+    const run = new WatchedCallback(job, this.#tick, (error) => this.#reportRun(error), leaveLane);
     const result = await run.during(job.locks.oncePer(job.name, options, run.call)).catch((error: unknown) => {
       this.#startError = error;
       this.#isCovered = false;

@@ -15,13 +15,15 @@ export class WatchedCallback {
   readonly #job: ScheduledJob;
   readonly #tick: Tick;
   readonly #report: (error: unknown) => void;
+  readonly #onStart: (() => void) | undefined;
   #failure: unknown;
   #wasReported = false;
 
-  constructor(job: ScheduledJob, tick: Tick, report: (error: unknown) => void) {
+  constructor(job: ScheduledJob, tick: Tick, report: (error: unknown) => void, onStart?: () => void) {
     this.#job = job;
     this.#tick = tick;
     this.#report = report;
+    this.#onStart = onStart;
   }
 
   readonly call = async (lock: HeldLock): Promise<unknown> => {
@@ -31,6 +33,7 @@ export class WatchedCallback {
       if (loss.reason !== "handed-over") this.#fail(loss, true);
     };
     this.state = "running";
+    this.#onStart?.();
     this.#job.knownToken = String(lock.token);
     if (signal.aborted) onAbort();
     signal.addEventListener("abort", onAbort);
