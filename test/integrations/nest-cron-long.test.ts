@@ -1,4 +1,4 @@
-/** `@Lock` with the `@Cron` of the real `@nestjs/schedule`. */
+/** `@Lock` with the `@Cron` and `@Interval` of the real `@nestjs/schedule`. */
 import "reflect-metadata";
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
@@ -12,6 +12,7 @@ import { installPackage } from "../../servers/npm.ts";
 import { startRedis } from "../../servers/redis.ts";
 import { describeJob, type LockManager } from "../../src/index.ts";
 import { HoldfastModule, Lock, LOCKS } from "../../src/integrations/nest/index.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
 import { ROOT } from "../docs/examples.ts";
 
 // Below the root, the scheduler finds the copy of Nest that creates the application.
@@ -23,9 +24,11 @@ for (const name of ["@nestjs/schedule", "cron", "luxon"]) {
   cpSync(join(installed, "node_modules", name), join(folder, "node_modules", name), { recursive: true });
 }
 const entry = pathToFileURL(join(folder, "node_modules/@nestjs/schedule/dist/index.js"));
-const { Cron, CronExpression, ScheduleModule, SchedulerRegistry } = await import(entry.href);
+const { Cron, CronExpression, Interval, ScheduleModule, SchedulerRegistry } = await import(entry.href);
 
 const YEARLY = "0 0 1 1 *";
+const HOUR = 3_600_000;
+const MONTH = 30 * 24 * HOUR;
 
 /** A class whose methods have these decorators, from the top down, and record their calls. */
 function reports(methods, calls = []) {
@@ -93,6 +96,68 @@ test("one of three replicas runs each tick, in any order of the decorators", asy
     calls.flatMap(({ key, atMs }) => (key === method ? Math.floor((atMs + 200) / 2_000) : []));
   await eventually(30_000, "three runs", () => Object.keys(methods).every((method) => ticksOf(method).length >= 3));
   for (const method of Object.keys(methods)) assert.deepEqual(ticksOf(method), [...new Set(ticksOf(method))], method);
+});
+
+/** Starts replicas whose timers fire only when the test calls them. */
+async function startWithIntervals(t, Reports, count) {
+  const timers = t.mock.method(globalThis, "setInterval", () => undefined);
+  const replicas = [];
+  for (let index = 0; index < count; index++) replicas.push(await start(t, [Reports]));
+  const callbacks = timers.mock.calls.map(({ arguments: [callback] }) => callback);
+  timers.mock.restore();
+  return { ...replicas[0], callbacks };
+}
+
+test("one of three replicas runs each interval, wherever in it their timers fire", async (t) => {
+  let nowMs = Date.parse("2027-03-01T00:01:00Z");
+  t.mock.method(systemClock, "wallMs", () => nowMs);
+  const [calls, warnings] = [[], []];
+  const options = { onWarning: ({ message }) => warnings.push(message) };
+  const methods = {
+    above: [Interval(HOUR), Lock("above", options)],
+    below: [Lock("below", { ...options, ifAvailable: true }), Interval(HOUR)],
+    traced: [Interval(HOUR + 0.5), traced, Lock("traced", options)],
+  };
+  const { callbacks, locks } = await startWithIntervals(t, reports(methods, calls), 3);
+  for (let hour = 1; hour <= 2; hour++) {
+    for (let replica = 0; replica < 3; replica++) {
+      for (const callback of callbacks.slice(3 * replica, 3 * replica + 3)) await callback();
+      nowMs += HOUR / 3;
+    }
+    assert.equal(calls.length, 3 * hour);
+  }
+  assert.deepEqual([warnings, (await describeJob(locks, "traced")).schedule.period], [[], "1h"]);
+});
+
+test("an interval stays on every replica with a shared lock or a second method, and a direct call always runs", async (t) => {
+  const calls = [];
+  const Reports = reports(
+    {
+      shared: [Interval(MONTH), Lock("shared", { mode: "shared" })],
+      outer: [Interval(MONTH)],
+      inner: [Lock("inner")],
+      once: [Interval(MONTH), Lock("once")],
+      polled: [Interval(1), Lock("polled", { oncePer: MONTH, ...quiet })],
+    },
+    calls,
+  );
+  Reports.prototype.onCall = function () {
+    return calls.at(-1).key === "outer" ? this.inner() : undefined;
+  };
+  const { app, callbacks } = await startWithIntervals(t, Reports, 2);
+  for (const callback of callbacks) await callback();
+  await app.get(Reports).once();
+  assert.equal(calls.map(({ key }) => key).join(" "), "shared outer inner once polled shared outer inner once");
+});
+
+test("an interval that cannot be a job stops the start", async (t) => {
+  for (const [methods, message] of [
+    [{ poll: [Interval(50), Lock("poll")] }, /Reports\.poll: .*between 100ms and 31d.*every replica/],
+    [{ poll: [Interval(HOUR), Lock("poll", { steal: true })] }, /@Interval .* cannot be shared or stolen/],
+    [{ one: [Interval(HOUR), Lock("poll")], other: [Interval(HOUR), Lock("poll")] }, /both have/],
+  ]) {
+    await assert.rejects(start(t, [reports(methods)]), { code: "CONFIG", message });
+  }
 });
 
 test("the lock takes the time zone or the offset, also in a subclass", async (t) => {

@@ -1,10 +1,10 @@
-/** The options of one call of a locked method. With `@Cron`, they depend on who calls it. */
+/** The options of one call of a locked method. With `@Cron` or `@Interval`, they depend on who calls it. */
 import { checkWindow, maxLengthMs } from "../../jobs/calendar/period.ts";
 import { checkSchedule, occurrenceAt } from "../../jobs/calendar/schedule.ts";
 import { JOB_OPTIONS } from "../../jobs/run/scheduled-jobs.ts";
 import { checkObject, REQUEST_OPTIONS } from "../../core/locks/options.ts";
 import { systemClock } from "../../runtime/clock.ts";
-import { type CronLock, cronLockOf } from "./cron-decorator.ts";
+import { type ScheduledLock, scheduledLockOf } from "./schedule-decorators.ts";
 import { type Declaration, hasOwnSchedule, type LockOptions } from "./declarations.ts";
 
 const TICK_OPTIONS = ["cron", "timeZone", "maxDelayMs", "retryFailed", "backfill", "onWarning"];
@@ -14,14 +14,14 @@ const OWN_SCHEDULE_OPTIONS = JOB_OPTIONS.map((option) => (option === "period" ? 
 /** Throws `ConfigError` for an option that a call of the method would reject as unknown. */
 export function checkOptionNames(declaration: Declaration, owner: object): void {
   const { options } = declaration;
-  const hasCron = isUnderCron(declaration, owner);
-  const { oncePer, cron } = hasCron ? without(options, TICK_OPTIONS) : options;
+  const hasScheduler = isUnderScheduler(declaration, owner);
+  const { oncePer, cron } = hasScheduler ? without(options, TICK_OPTIONS) : options;
   const known = oncePer === undefined && cron === undefined ? REQUEST_OPTIONS : OWN_SCHEDULE_OPTIONS;
-  checkObject(options, hasCron ? [...new Set([...known, ...TICK_OPTIONS])] : known);
+  checkObject(options, hasScheduler ? [...new Set([...known, ...TICK_OPTIONS])] : known);
 }
 
 /** A direct call or another method may hold the lock at the tick, so by default the tick waits for its period. */
-export async function tickOptions({ declaration: { options }, schedule }: CronLock): Promise<LockOptions> {
+export async function tickOptions({ declaration: { options }, schedule }: ScheduledLock): Promise<LockOptions> {
   const nowMs = systemClock.wallMs();
   const { lengthMs } = await occurrenceAt(checkSchedule(schedule, nowMs), nowMs);
   const { period, timeZone = options.timeZone, ...others } = schedule;
@@ -32,20 +32,20 @@ export async function tickOptions({ declaration: { options }, schedule }: CronLo
 
 export function directOptions(declaration: Declaration, instance: object): LockOptions {
   const { options } = declaration;
-  if (isUnderCron(declaration, instance)) return without(options, TICK_OPTIONS);
+  if (isUnderScheduler(declaration, instance)) return without(options, TICK_OPTIONS);
   if (options.runKey === undefined || options.oncePer === undefined) return options;
   // The holder may have been killed, or may run another key, so the call waits for its own result.
   return { ...options, waitMs: options.waitMs ?? maxLengthMs(checkWindow(options.oncePer)) };
 }
 
 /**
- * A subclass can override the method with one that has no `@Cron`, and call the original through `super`. The lock then
+ * A subclass can override the method with one that has no scheduler, and call the original through `super`. The lock then
  * keeps any schedule of its own, because nothing else stops each replica from running it.
  */
-function isUnderCron(declaration: Declaration, owner: object): boolean {
+function isUnderScheduler(declaration: Declaration, owner: object): boolean {
   const { prototype, key } = declaration;
-  if (cronLockOf(owner, key) !== undefined) return true;
-  return !hasOwnSchedule(declaration) && cronLockOf(prototype, key) !== undefined;
+  if (scheduledLockOf(owner, key) !== undefined) return true;
+  return !hasOwnSchedule(declaration) && scheduledLockOf(prototype, key) !== undefined;
 }
 
 function without(options: LockOptions, keys: readonly string[]): LockOptions {

@@ -10,7 +10,7 @@ import {
   type RequestOptions,
 } from "../../index.ts";
 import { directOptions, tickOptions } from "./call-options.ts";
-import { schedulerCalls } from "./cron-decorator.ts";
+import { schedulerCalls } from "./schedule-decorators.ts";
 import { methodLocks } from "./current-lock.ts";
 import { type Declaration, declare } from "./declarations.ts";
 import { LOCKS } from "./tokens.ts";
@@ -42,7 +42,8 @@ type LockDecorator<Parameters extends unknown[]> = <Method extends (...parameter
  * Runs the method under a lock, as `locks.request` does. `currentLock()` returns that lock. Put it above a transaction
  * decorator, so that the transaction commits before the lock is released.
  *
- * With `@Cron`, in either order, one replica runs each tick. A direct call of such a method acquires a plain lock.
+ * With `@Cron` or `@Interval`, in either order, one replica runs each tick or interval. A direct call of such a method
+ * acquires a plain lock.
  *
  * @param name The lock name, or a function that derives it from the method's arguments.
  * @param options If `ifAvailable`, `cron` or `oncePer` causes the method to be skipped, the call resolves to undefined.

@@ -6,7 +6,7 @@ import type { ModulesContainer } from "@nestjs/core";
 import { internals } from "../../core/locks/manager/internals.ts";
 import type { LockManager } from "../../index.ts";
 import { systemClock } from "../../runtime/clock.ts";
-import { markSchedulerCalls } from "./cron-decorator.ts";
+import { markSchedulerCalls } from "./schedule-decorators.ts";
 import { checkLockedMethods } from "./startup-checks.ts";
 import { LOCKS } from "./tokens.ts";
 import { findTransactionProviders } from "./transactions.ts";

@@ -13,17 +13,18 @@ import { DAY_MS, HOUR_MS } from "../../jobs/calendar/time-zone.ts";
 import { ConfigError } from "../../index.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { checkOptionNames } from "./call-options.ts";
-import { type CronLock, cronLockOf } from "./cron-decorator.ts";
+import { type ScheduledLock, scheduledLockOf } from "./schedule-decorators.ts";
 import { type Declaration, declarationsOf, hasOwnSchedule } from "./declarations.ts";
 
 /** A year of these steps visits every second, minute, hour, day of the month, month and weekday. */
 const SAMPLE_STEP_MS = DAY_MS + HOUR_MS + 61_000;
 const SAMPLES = 366;
+const EVERY_REPLICA = "To run it on every replica, move @Lock() to another method that it calls.";
 
 /** A `@Lock` of a provider or controller. */
 interface LockedMethod {
   readonly declaration: Declaration;
-  readonly cronLock: CronLock | undefined;
+  readonly scheduledLock: ScheduledLock | undefined;
   /** The instance, or the prototype of a class that is instantiated per request. */
   readonly owner: object;
   readonly token: unknown;
@@ -33,9 +34,10 @@ interface LockedMethod {
 export async function checkLockedMethods(modules: ModulesContainer): Promise<void> {
   const methods = [...lockedMethods(modules)];
   for (const method of methods) {
-    const { declaration, cronLock, owner } = method;
+    const { declaration, scheduledLock, owner } = method;
     try {
-      if (isScheduled(method)) await (cronLock === undefined ? checkOwnSchedule(declaration) : checkCronLock(cronLock));
+      if (isScheduled(method))
+        await (scheduledLock === undefined ? checkOwnSchedule(declaration) : checkScheduledLock(scheduledLock));
       checkOptionNames(declaration, owner);
     } catch (cause) {
       const where = `${declaration.prototype.constructor.name}.${String(declaration.key)}`;
@@ -51,15 +53,15 @@ function* lockedMethods(modules: ModulesContainer): Iterable<LockedMethod> {
       const owner: unknown = instance ?? metatype?.prototype;
       if (isAlias || typeof owner !== "object" || owner === null) continue;
       for (const declaration of declarationsOf(owner)) {
-        yield { declaration, cronLock: cronLockOf(owner, declaration.key), owner, token };
+        yield { declaration, scheduledLock: scheduledLockOf(owner, declaration.key), owner, token };
       }
     }
   }
 }
 
-/** Whether the lock has a schedule, of its own or from `@Cron`. */
-function isScheduled({ declaration, cronLock }: LockedMethod): boolean {
-  return cronLock ? cronLock.declaration === declaration : hasOwnSchedule(declaration);
+/** Whether the lock has a schedule, of its own or from `@Cron` or `@Interval`. */
+function isScheduled({ declaration, scheduledLock }: LockedMethod): boolean {
+  return scheduledLock ? scheduledLock.declaration === declaration : hasOwnSchedule(declaration);
 }
 
 async function checkOwnSchedule({ options: { oncePer, cron, timeZone, runKey } }: Declaration): Promise<void> {
@@ -67,13 +69,17 @@ async function checkOwnSchedule({ options: { oncePer, cron, timeZone, runKey } }
   await checkRunnable({ period: oncePer, cron, timeZone, runKey: typeof runKey === "function" ? "key" : runKey });
 }
 
-async function checkCronLock({ declaration: { options }, schedule: given }: CronLock): Promise<void> {
+async function checkScheduledLock({
+  declaration: { options },
+  decorator,
+  schedule: given,
+}: ScheduledLock): Promise<void> {
   if (options.mode === "shared" || options.steal) {
     throw new ConfigError(
-      "a method with @Cron runs on one replica per tick, so its lock cannot be shared or stolen. To run it on every " +
-        "replica, call locks.request inside it instead.",
+      `a method with ${decorator} runs on one replica per tick, so its lock cannot be shared or stolen. ${EVERY_REPLICA}`,
     );
   }
+  if (decorator === "@Interval") return await checkInterval(given);
   const schedule = await checkRunnable(given);
   const { oncePer, cron = schedule.cron, timeZone = given.timeZone } = options;
   const own = oncePer === undefined ? { cron, timeZone } : { period: oncePer, timeZone: options.timeZone };
@@ -84,6 +90,13 @@ async function checkCronLock({ declaration: { options }, schedule: given }: Cron
     `its schedule, ${describeSchedule(declared)}, differs from that of @Cron, ${describeSchedule(schedule)}. ` +
       "Remove cron, oncePer and timeZone from @Lock(), which takes the schedule of @Cron.",
   );
+}
+
+async function checkInterval(schedule: ScheduleOptions): Promise<void> {
+  await checkRunnable(schedule).catch((cause: Error) => {
+    const problem = `a method with @Interval runs on one replica per period, but ${cause.message.replace(/\.$/, "")}`;
+    throw new ConfigError(`${problem}. ${EVERY_REPLICA}`, { cause });
+  });
 }
 
 async function checkRunnable(options: ScheduleOptions): Promise<Schedule> {
@@ -123,12 +136,12 @@ function checkNames(methods: readonly LockedMethod[]): void {
 }
 
 /** Undefined if the name, or the run, depends on the call. */
-function jobNameOf({ declaration: { name, options }, cronLock }: LockedMethod): string | undefined {
+function jobNameOf({ declaration: { name, options }, scheduledLock }: LockedMethod): string | undefined {
   if (options.runKey !== undefined) return undefined;
   if (typeof name === "string") return name;
   try {
     // The scheduler passes no arguments.
-    return cronLock && name();
+    return scheduledLock && name();
   } catch {
     return undefined; // It may depend on something that the application has not initialized yet.
   }

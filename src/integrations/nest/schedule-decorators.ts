@@ -1,4 +1,4 @@
-/** Reads the `@Cron` of `@nestjs/schedule`, and tells the calls of its scheduler from direct ones. */
+/** Reads the `@Cron` and `@Interval` of `@nestjs/schedule`, and tells the calls of its scheduler from direct ones. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { ModulesContainer } from "@nestjs/core";
 import { ConfigError, type CronSchedule, type JobSchedule } from "../../index.ts";
@@ -13,6 +13,12 @@ interface CronMetadata {
   readonly utcOffset?: number | null;
 }
 
+/** The metadata that `@Interval` stores on a method. */
+interface IntervalMetadata {
+  /** In milliseconds. */
+  readonly timeout: number;
+}
+
 type Method = (...parameters: unknown[]) => unknown;
 
 /** The provider of `@nestjs/schedule` that finds the scheduled methods. */
@@ -21,28 +27,43 @@ interface ScheduleExplorer {
   wrapFunctionInTryCatchBlocks(this: ScheduleExplorer, method: Method, instance: object): Method;
 }
 
-/** A `@Lock` that takes the schedule of the `@Cron` on its method. */
-export interface CronLock {
+/** A `@Lock` that takes the schedule of the `@Cron` or `@Interval` on its method. */
+export interface ScheduledLock {
   readonly declaration: Declaration;
+  readonly decorator: "@Cron" | "@Interval";
   readonly schedule: CronSchedule | JobSchedule;
 }
 
 /** Set from a call by the scheduler until the body of the locked method begins. */
-export const schedulerCalls: AsyncLocalStorage<CronLock | undefined> = new AsyncLocalStorage();
+export const schedulerCalls: AsyncLocalStorage<ScheduledLock | undefined> = new AsyncLocalStorage();
 
 const patchedExplorers = new WeakSet<ScheduleExplorer>();
 
 /** Reads the final method, so that the order of the decorators does not matter. */
-export function cronLockOf(owner: object, key: string | symbol): CronLock | undefined {
+export function scheduledLockOf(owner: object, key: string | symbol): ScheduledLock | undefined {
   const method: unknown = Reflect.get(owner, key);
-  const { getMetadata } = Reflect as unknown as { getMetadata: (key: string, to: unknown) => CronMetadata | undefined };
-  const metadata = typeof method === "function" ? getMetadata("SCHEDULE_CRON_OPTIONS", method) : undefined;
-  if (metadata === undefined) return undefined;
+  if (typeof method !== "function") return undefined;
   const declarations = declarationsOf(owner).filter((each) => each.key === key);
   const declaration = declarations.find(hasOwnSchedule) ?? declarations[0];
   // A run key identifies the run, whoever calls the method.
   if (declaration === undefined || declaration.options.runKey !== undefined) return undefined;
-  return { declaration, schedule: scheduleOf(metadata) };
+  const cron = metadataOf(method, "SCHEDULE_CRON_OPTIONS") as CronMetadata | undefined;
+  if (cron !== undefined) return { declaration, decorator: "@Cron", schedule: scheduleOf(cron) };
+  const interval = metadataOf(method, "SCHEDULE_INTERVAL_OPTIONS") as IntervalMetadata | undefined;
+  // An interval can poll for a schedule of the lock's own, and a shared lock is meant for several replicas.
+  if (interval === undefined || hasOwnSchedule(declaration) || declaration.options.mode === "shared") return undefined;
+  return { declaration, decorator: "@Interval", schedule: windowsOf(interval, declaration) };
+}
+
+function metadataOf(method: object, key: string): unknown {
+  return (Reflect as unknown as { getMetadata(key: string, target: object): unknown }).getMetadata(key, method);
+}
+
+/** Each replica's timer counts from its own start, so an attempt anywhere in a window is on time. */
+function windowsOf({ timeout }: IntervalMetadata, { options }: Declaration): JobSchedule {
+  // `setInterval` truncates its delay, and accepts a string.
+  const period = Math.trunc(timeout);
+  return { period, timeZone: options.timeZone, maxDelayMs: Math.max(period, options.maxDelayMs ?? 0) };
 }
 
 function scheduleOf({ cronTime, timeZone, utcOffset }: CronMetadata): CronSchedule | JobSchedule {
@@ -77,8 +98,10 @@ function patch(explorer: ScheduleExplorer): void {
   patchedExplorers.add(explorer);
   explorer.wrapFunctionInTryCatchBlocks = function (method, instance) {
     const key = declarationsOf(instance).find((each) => Reflect.get(instance, each.key) === method)?.key;
-    const cronLock = key === undefined ? undefined : cronLockOf(instance, key);
+    const scheduledLock = key === undefined ? undefined : scheduledLockOf(instance, key);
     const call = wrap.call(this, method, instance);
-    return cronLock === undefined ? call : (...parameters) => schedulerCalls.run(cronLock, call, ...parameters);
+    return scheduledLock === undefined
+      ? call
+      : (...parameters) => schedulerCalls.run(scheduledLock, call, ...parameters);
   };
 }
