@@ -8,8 +8,8 @@ import { createFleet, HOUR, HOURLY } from "./replicas.ts";
 async function stage() {
   const { clock, join } = createFleet();
   const { locks } = await join();
-  const runs = [];
-  async function schedule(label, { on = locks, name = "job", work = () => {}, ...options } = {}) {
+  const runs: string[] = [];
+  async function schedule(label, { on = locks, name = "job", work = (): unknown => undefined, ...options } = {}) {
     const state = track(scheduleJob(on, name, { ...HOURLY, ...options }, () => (runs.push(label), work())));
     await clock.settle();
     return state;

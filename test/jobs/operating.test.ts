@@ -233,9 +233,9 @@ test("a recorded error has no credentials in their usual forms", async () => {
   const { locks } = await createFleet().join();
   for (const [index, [thrown, expected]] of [
     ["GET https://tax.example/rates?key=zq1&sig=zq2 gave 401", "GET https://tax.example/rates?*** gave 401"],
-    ["Command failed: git clone https://zq1@git.example/a", "Command failed: git clone https://***@git.example/a"],
+    ["Cannot clone https://zq1@git.example/a", "Cannot clone https://***@git.example/a"],
     ["no route to host=db password='zq1 zq2' user=app", "no route to host=db password=*** user=app"],
-    ["Command failed: PGPASSWORD=zq1 pg_dump", "Command failed: PGPASSWORD=*** pg_dump"],
+    ["Cannot run PGPASSWORD=zq1 pg_dump", "Cannot run PGPASSWORD=*** pg_dump"],
     ['rejected {"client_secret":"zq1","id":7}', 'rejected {"client_secret":***,"id":7}'],
     ["sent Authorization: Basic zq1, then Bearer zq2", "sent Authorization: *** then Bearer ***"],
     [{ status: 401, apiKey: "zq1" }, "{ status: 401, apiKey: *** }"],
