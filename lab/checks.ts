@@ -5,12 +5,15 @@
 import { checkHistory, type HistoryEvent } from "../engine-kit/history/index.ts";
 import type { Message, Run, Violation } from "./run.ts";
 
+/** A request that is granted within this time has found the lock free. */
+const IMMEDIATE_MS = 25;
+
 /** Limits that apply in addition to mutual exclusion. */
 export interface Limits {
   /** How long the lock may be free while a client waits for it. */
   readonly freeMs?: number;
-  /** How many commands per second a waiting client may send. */
-  readonly commandsPerSecond?: number;
+  /** How many times per second a waiting client may poll. */
+  readonly pollsPerSecond?: number;
   /** How many clients may be woken by one release. */
   readonly woken?: number;
 }
@@ -30,11 +33,11 @@ export function judge(
     ...woken(history, messages),
   };
   const [fromMs, toMs] = [history[0]?.atMs ?? 0, history.at(-1)?.atMs ?? 0];
-  const { commandsPerSecond, woken: most } = measures;
-  if (commandsPerSecond > (limits.commandsPerSecond ?? Infinity))
+  const { pollsPerSecond, woken: most } = measures;
+  if (pollsPerSecond > (limits.pollsPerSecond ?? Infinity))
     violations.push({
       promise: "load",
-      text: `a waiting client sends ${commandsPerSecond} commands a second`,
+      text: `a waiting client polls ${pollsPerSecond} times a second`,
       fromMs,
       toMs,
     });
@@ -49,13 +52,17 @@ function longestFreeMs(history: readonly HistoryEvent[]): number {
   return Math.round(Math.max(0, ...free.map(({ fromMs, toMs }) => toMs - fromMs)));
 }
 
-/** The first command of each wait is the request itself. */
+/**
+ * The first command of each wait is the request itself. A poll that finds the lock free sends further commands, so only
+ * the most frequent one counts as a poll.
+ */
 function waitingCommands(
   history: readonly HistoryEvent[],
   messages: readonly Message[],
-): { commands: number; commandsPerSecond: number } {
+): { commands: number; pollsPerSecond: number } {
   const endMs = history.at(-1)?.atMs ?? 0;
   let commands = 0;
+  let polls = 0;
   let waitedMs = 0;
   for (const asked of history) {
     if (asked.kind !== "requested") continue;
@@ -68,10 +75,13 @@ function waitingCommands(
     const sent = messages.filter(
       ({ from, sentMs }) => from === asked.process && sentMs >= asked.atMs && sentMs < untilMs,
     );
-    commands += Math.max(0, sent.length - 1);
+    const later = sent.slice(1);
+    commands += later.length;
+    const repeated = [...Map.groupBy(later, ({ text }) => text).values()].map(({ length }) => length);
+    if (untilMs - asked.atMs > IMMEDIATE_MS) polls += Math.max(0, ...repeated);
     waitedMs += untilMs - asked.atMs;
   }
-  return { commands, commandsPerSecond: Math.round((commands / Math.max(waitedMs, 1_000)) * 10_000) / 10 };
+  return { commands, pollsPerSecond: Math.round((polls / Math.max(waitedMs, 1_000)) * 10_000) / 10 };
 }
 
 /** The maximum number of clients woken between two releases, excluding the one that released. */

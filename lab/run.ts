@@ -73,8 +73,8 @@ export interface Measures {
   readonly freeMs: number;
   /** The number of commands that waiting clients sent. */
   readonly commands: number;
-  /** The same, per client and second. */
-  readonly commandsPerSecond: number;
+  /** How often a waiting client polls. */
+  readonly pollsPerSecond: number;
   /** The maximum number of clients woken by one release. */
   readonly woken: number;
 }

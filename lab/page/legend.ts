@@ -11,6 +11,11 @@ export function legendOf(seen: readonly Spans[], canDrag: boolean, { labels }: T
       `<rect class="belief line-A" x="1" width="32" height="14" y="2"/>`,
       labels.believesLock,
     ],
+    [
+      seen.some(({ withheld }) => withheld.length > 0),
+      `<rect class="withheld" width="34" height="7" y="5"/>`,
+      labels.withheld,
+    ],
     [true, `<path class="message line-A" d="M6 5v8m11 -8v8m11 -8v8"/>`, labels.message],
     [
       canDrag,

@@ -60,10 +60,12 @@ function sentencesOf(event: HistoryEvent, { holds, leases, tokenNumber }: Spans,
     const isWorking = holds.some(({ client, fromMs, toMs }) => client === who && fromMs <= atMs && atMs < toMs);
     return isWorking ? [say.signalAborts(who)] : [];
   }
+  // The next holder can learn of a release before the reply reaches the client that sent it.
+  if (event.kind === "releasing") {
+    const isOwn = holds.some(({ client, agreedMs, toMs }) => client === who && agreedMs === toMs && toMs === atMs);
+    return isOwn ? [say.releases(who)] : [];
+  }
   if (event.kind !== "released") return [];
-  const own = holds.some(
-    ({ client, agreedMs, toMs }) => client === who && agreedMs === toMs && Math.abs(toMs - atMs) < SIMULTANEOUS_MS,
-  );
   // Without tokens, a release removes the lock of the current holder, even if that is another client.
   const others = leases.find(
     ({ client, toMs, endsMs }) =>
@@ -73,7 +75,7 @@ function sentencesOf(event: HistoryEvent, { holds, leases, tokenNumber }: Spans,
       !leases.some((renewed) => renewed.client === client && renewed.fromMs === toMs) &&
       holds.some((hold) => hold.client === client && hold.fromMs < atMs && hold.toMs > atMs),
   );
-  return [...(own ? [say.releases(who)] : []), ...(others === undefined ? [] : [say.deletes(who, others.client)])];
+  return others === undefined ? [] : [say.deletes(who, others.client)];
 }
 
 /** Reported only for a single server, because one of several can lose a lock without consequences. */

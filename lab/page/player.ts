@@ -31,7 +31,9 @@ export class Player {
     this.#texts = texts;
     field("moment").max = String(endMs);
     for (const name of ["back", "next", "moment"] as const) field(name).setAttribute("aria-label", texts.labels[name]);
-    this.show();
+    // A new setting may have shortened the runs.
+    if (this.nowMs !== undefined && this.nowMs >= endMs) this.moveTo(undefined);
+    else this.show();
   }
 
   show(): void {

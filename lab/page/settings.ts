@@ -31,8 +31,13 @@ export function drawSettings({ scenario, settings, seed, language }: View, texts
   if (document.activeElement !== field("seed")) field("seed").value = String(seed);
   for (const [name, value] of Object.entries(settings)) {
     field(name).value = String(value);
-    find(`output[for="${name}"]`).textContent = isTime(name) ? `${(value / 1000).toFixed(1)} s` : String(value);
+    find(`output[for="${name}"]`).textContent = isTime(name) ? timeOf(value, scenario.settings[name]) : String(value);
   }
+}
+
+/** With enough digits to tell the positions of the slider apart. */
+function timeOf(ms: number, range: Range | undefined): string {
+  return `${(ms / 1000).toFixed((range?.step ?? 0) % 100 === 0 ? 1 : 2)} s`;
 }
 
 /** Replaces the content only for a new `key`, because a control that is replaced loses the focus and ends a drag. */

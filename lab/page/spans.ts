@@ -37,6 +37,8 @@ export interface Spans {
   readonly waits: readonly Wait[];
   readonly holds: readonly Hold[];
   readonly leases: readonly Lease[];
+  /** The parts of leases during which the client keeps waiting, because Holdfast withholds grants after a failover. */
+  readonly withheld: readonly Lease[];
   readonly pauses: readonly Of[];
   readonly overlaps: readonly Span[];
   readonly tokenNumber: (token: string | null) => number | undefined;
@@ -85,10 +87,22 @@ export function spansOf(run: Run): Spans {
     waits,
     holds,
     leases,
+    withheld: run.faults.some(({ kind }) => kind === "failover") ? whileWaiting(leases, waits) : [],
     pauses,
     overlaps: overlapsOf(holds),
     tokenNumber,
   };
+}
+
+function whileWaiting(leases: readonly Lease[], waits: readonly Wait[]): Lease[] {
+  return leases.flatMap((lease) => {
+    const wait = waits.find(
+      ({ client, fromMs, toMs }) => client === lease.client && fromMs <= lease.fromMs && lease.fromMs < toMs,
+    );
+    // Every grant is stored a moment before its client learns of it.
+    if (wait === undefined || wait.toMs - lease.fromMs < ROUND_TRIP_MS) return [];
+    return [{ ...lease, toMs: Math.min(lease.toMs, wait.toMs) }];
+  });
 }
 
 /** The history checker cannot supply these: it ends a hold at the holder's deadline, which only Holdfast reports. */

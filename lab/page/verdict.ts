@@ -20,7 +20,7 @@ export function verdictOf(run: Run, scenario: Scenario, settings: Settings, say:
   const twoMs = spansOf(run).overlaps.reduce((sum, { fromMs, toMs }) => sum + toMs - fromMs, 0);
   if (twoMs > 0) found.push(say.twoHolders(twoMs));
   for (const { by, kind, accepted } of run.data) if (kind === "write" && !accepted) found.push(say.fenced(by));
-  if (limits.commandsPerSecond !== undefined) found.push(say.asksAgain(measures.commandsPerSecond));
+  if (limits.pollsPerSecond !== undefined) found.push(say.asksAgain(measures.pollsPerSecond));
   if (limits.woken !== undefined) found.push(say.woken(measures.woken));
   if (violations.some(({ promise }) => promise === "L5")) {
     const granted = new Set(history.flatMap((event) => (event.kind === "granted" ? [event.id] : [])));

@@ -18,6 +18,6 @@ export const mysqlPolling: Scenario<"pollMs" | "waiters"> = {
     })),
     faults: [],
   }),
-  limits: () => ({ freeMs: 100, commandsPerSecond: 1 }),
+  limits: () => ({ freeMs: 100, pollsPerSecond: 1 }),
   setUp: (lock, recording, { pollMs }) => mysqlServers(lock, recording, { pollMs, leaseMs: 10_000 }),
 };

@@ -9,7 +9,7 @@ import { SimulatedSockets } from "../../test/simulation/redis/source.ts";
 import type { Recording } from "../recording.ts";
 
 export const REMEMBER_MS = 3_600_000;
-export const REDIS_SCRIPTS = loadScripts({ rememberMs: REMEMBER_MS, cluster: false });
+export const REDIS_SCRIPTS = loadScripts({ rememberMs: REMEMBER_MS, cluster: false, hasMarker: true });
 const CALM: Weather = { lost: 0, doubled: 0, lostWakeups: 0, slow: 0, slowMs: 0 };
 /** Other commands do not change locks. */
 const LOCK_COMMAND = /^(eval|evalsha|set|del)$/i;

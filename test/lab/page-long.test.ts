@@ -143,6 +143,26 @@ describe("from the server", () => {
     assert.notDeepEqual(await shownValues(page), initial);
   });
 
+  test("a setting that shortens the runs moves a later time to their end", async (t) => {
+    const { page } = await open(`${address}#problem=redis-pause&language=en&pauseMs=8000&at=11500`);
+    t.after(() => page.close());
+    assert.equal(await page.locator("[name=clock]").textContent(), "11.5 s");
+    await page.locator("[name=pauseMs]").press("Home");
+    await page.waitForURL((url) => url.hash.includes("pauseMs=500") && !url.hash.includes("&at="));
+    const endMs = Number(await page.locator("[name=moment]").getAttribute("max"));
+    assert.ok(endMs < 11_500);
+    assert.equal(await page.locator("[name=clock]").textContent(), `${(endMs / 1_000).toFixed(1)} s`);
+  });
+
+  test("each position of a slider shows its own value", async (t) => {
+    const { page } = await open(`${address}#problem=redis-failover&language=en&lagMs=0`);
+    t.after(() => page.close());
+    for (const expected of ["0.05 s", "0.10 s", "0.15 s"]) {
+      await page.locator("[name=lagMs]").press("ArrowRight");
+      assert.equal(await page.locator("output[for=lagMs]").textContent(), expected);
+    }
+  });
+
   test("the arrow keys step through the whole list of scenarios", async (t) => {
     const page = await openPause(t, {});
     await page.locator("[name=problem]").press("Home");

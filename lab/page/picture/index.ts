@@ -9,11 +9,14 @@ import { drawLease, drawNodes, drawServerFaults } from "./servers.ts";
 
 export { colorOf, type Frame, scaleOf } from "./canvas.ts";
 
+/** Leaves room for the counter's final value, even on a phone. */
+const END_MARGIN = 1.08;
+
 /**
  * A common scale for runs that are compared. It changes in steps, so that it stays stable while a setting is dragged.
  */
 export function frameOf(runs: readonly Run[]): Omit<Frame, "width"> {
-  const neededMs = Math.max(...runs.map(({ endMs }) => endMs)) + 300;
+  const neededMs = Math.max(...runs.map(({ endMs }) => endMs)) * END_MARGIN;
   const stepMs = neededMs > 20_000 ? 5_000 : 2_000;
   const lengths = runs.flatMap((run) => run.servers.map(({ atMs, endsMs }) => (endsMs ?? atMs) - atMs));
   return { endMs: Math.ceil(neededMs / stepMs) * stepMs, leaseMs: Math.max(1, ...lengths) };

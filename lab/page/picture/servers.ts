@@ -27,7 +27,7 @@ export function drawLease(canvas: Canvas, { leases }: Spans, title: string): voi
 }
 
 /** Draws one row per server, showing the client whose lock it stores. */
-export function drawNodes(canvas: Canvas, { servers, leases }: Spans, { labels }: Texts): void {
+export function drawNodes(canvas: Canvas, { servers, leases, withheld }: Spans, { labels }: Texts): void {
   const { frame } = canvas;
   canvas.put(text("lane", 0, TOP + (servers.length * ROW) / 2 + 4, labels.nodes));
   for (const [index, server] of servers.entries()) {
@@ -36,6 +36,8 @@ export function drawNodes(canvas: Canvas, { servers, leases }: Spans, { labels }
   }
   for (const { server, client, fromMs, toMs } of joined(leases))
     canvas.span(`fill-${colorOf(client)}`, fromMs, toMs, rowOf(servers, server), ROW - 3);
+  for (const { server, fromMs, toMs } of joined(withheld))
+    canvas.span("withheld", fromMs, toMs, rowOf(servers, server), ROW - 3);
 }
 
 /** Draws the faults of servers and of processes that have no lane. */

@@ -33,7 +33,7 @@ export const EN_STORIES: Readonly<Record<string, Story>> = {
   "redis-pause": {
     title: "Paused holder",
     naive: "The naive lock is a Redis key that expires. Garbage collection can pause the holder for longer than that.",
-    fails: "The key expires while A is paused, and B acquires the lock. Then A resumes and writes.",
+    fails: "The key expires before A has finished, and B acquires the lock. Both write, and one update is lost.",
     change: "Make the pause longer than the lease.",
     holdfast:
       "If the pause outlasts the lease, A is just as stale and still writes. Only the fence protects the counter: it rejects the older token, and A retries.",
@@ -44,7 +44,7 @@ export const EN_STORIES: Readonly<Record<string, Story>> = {
     fails: "The promoted replica never received A’s key. B acquires the lock too, and one update is lost.",
     change: "Fail over sooner after A’s grant, or increase the replication lag.",
     holdfast:
-      "A failover can lose Holdfast’s lock too. By default, Holdfast detects the promotion and delivers no grant for 30 seconds, by which time every lost lease has expired. It cannot know whether anything was lost, so B waits even if A’s lock has survived.",
+      "Holdfast’s lock can be lost in a failover too. By default, Holdfast detects the promotion and delivers no grant for 30 seconds, by which time every lost lease has expired. It cannot know whether anything was lost, so B waits even if A’s lock has survived. The nodes store B’s grant meanwhile, which the picture shows in gray.",
   },
   "redlock-release": {
     title: "Partial release",

@@ -76,6 +76,7 @@ export const EN: Texts = {
     waits: "waits",
     holdsLock: "holds the lock",
     believesLock: "is a stale holder",
+    withheld: "grant withheld from a waiter",
     message: "message to a server",
     drag: "drag: length of the pause",
     token: "fencing token",
@@ -91,6 +92,7 @@ export const EN: Texts = {
     asksAgain: (perSecond) => {
       if (perSecond === 0) return "Each waiter sends one request.";
       if (perSecond < 1) return "Each waiter polls less than once a second.";
+      if (perSecond === 1) return "Each waiter polls once a second.";
       return `Each waiter polls ${perSecond < 10 ? perSecond : Math.round(perSecond)} times a second.`;
     },
     woken: (clients) => `One release wakes ${clients === 1 ? "one client" : `${clients} clients`}.`,

@@ -53,6 +53,7 @@ export type Label =
   | "waits"
   | "holdsLock"
   | "believesLock"
+  | "withheld"
   | "message"
   | "drag"
   | "token"

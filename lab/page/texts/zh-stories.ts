@@ -33,7 +33,7 @@ export const ZH_STORIES: Readonly<Record<string, Story>> = {
   "redis-pause": {
     title: "暂停比租约更长",
     naive: "朴素的锁用带超时的 Redis 键来加锁，但一次长时间的 GC 可能比超时时间更久。",
-    fails: "A 被暂停，还没执行完租约就到期了，B 得到了锁。A 醒来后仍以为锁是自己的，于是照样写入。",
+    fails: "A 还没执行完租约就到期了，B 得到了锁。两者都写入，其中一次更新丢失了。",
     change: "把暂停调得比租约更长试试。",
     holdfast:
       "如果暂停比租约更长，A 的锁同样会失效，A 也照样写入。保护计数器的只有令牌校验（fencing）：旧令牌被拒绝，A 随后重试。",
@@ -44,7 +44,7 @@ export const ZH_STORIES: Readonly<Record<string, Story>> = {
     fails: "从库接替了主库，却从未听说过 A 的锁。B 也得到了锁，两者在同一个值上各加了一。",
     change: "让主库在 A 得到锁之后更早宕机，或让从库落后更多。",
     holdfast:
-      "Holdfast 的锁同样可能在故障转移时丢失。默认情况下，Holdfast 发现从库被提升后，30 秒内不再授予任何锁，届时丢失的租约都已过期。它无法得知是否真有锁丢失，所以即使 A 的锁还在，B 也要等待。",
+      "Holdfast 的锁同样可能在故障转移时丢失。默认情况下，Holdfast 发现从库被提升后，30 秒内不再授予任何锁，届时丢失的租约都已过期。它无法得知是否真有锁丢失，所以即使 A 的锁还在，B 也要等待。节点保存着暂缓的授予时显示为灰色。",
   },
   "redlock-release": {
     title: "为什么要在每个节点上释放？",

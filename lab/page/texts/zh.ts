@@ -78,6 +78,7 @@ export const ZH: Texts = {
     waits: "等待",
     holdsLock: "持有锁",
     believesLock: "锁已失效，执行尚未结束",
+    withheld: "授予被暂缓，客户端仍在等待",
     message: "发给服务器的消息",
     drag: "拖动以改变暂停长度",
     token: "令牌",
