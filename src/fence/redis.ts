@@ -1,5 +1,6 @@
 /** A fence in Redis: the check and the command or script run as one atomic operation. */
 import { messageOf } from "../clients/redis/errors.ts";
+import { evictionRemedy } from "../clients/redis/eviction-remedy.ts";
 import { runScript, type Script } from "../clients/redis/script.ts";
 import { isClusterClient } from "../clients/redis/topology/slot.ts";
 import { systemClock } from "../runtime/clock.ts";
@@ -237,7 +238,7 @@ function policyError(error: unknown): ConfigError | undefined {
   const policy = EVICTING.exec(messageOf(error))?.groups?.["policy"];
   if (policy === undefined) return undefined;
   const cause = `maxmemory-policy is ${policy}, ${RISK}`;
-  return new ConfigError(refusalOf({ check: "eviction", cause, remedy: "set it to noeviction or volatile-lru" }));
+  return new ConfigError(refusalOf({ check: "eviction", cause, remedy: evictionRemedy(policy) }));
 }
 
 function postponeCheck(server: Server): void {

@@ -93,7 +93,10 @@ for (const policy of ["eviction", "optimistic-volatile"]) {
     await enter();
     await redis.command("CONFIG", "SET", "maxmemory", "64mb");
     for (const options of [{}, { rememberMs: HOUR_MS }, { rememberMs: HOUR_MS, evictionProtection: true }]) {
-      await assert.rejects(enter(options), { code: "CONFIG", message: new RegExp(`is ${policy},.*accept`) });
+      await assert.rejects(enter(options), {
+        code: "CONFIG",
+        message: new RegExp(`is ${policy},.*turn off eviction.*accept`),
+      });
       await enter({ ...options, accept: ["eviction"] });
     }
   });

@@ -171,7 +171,7 @@ export function notReported(subject: string): Finding {
   return unknown(
     subject,
     "unknown: INFO is unavailable or does not report it",
-    "grant +info, or run doctor on the server itself",
+    "grant +info if the account lacks it, or run doctor on the server itself; for a hosted service, ask its provider",
   );
 }
 

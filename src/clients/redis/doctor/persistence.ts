@@ -19,6 +19,8 @@ export interface Persistence {
 /** A server that restarts with `appendonly yes` before it has written that file ignores its snapshot. */
 export const ENABLE_PERSISTENCE =
   "set appendonly yes and appendfsync always, first with CONFIG SET and then in the configuration file";
+/** A hosted service has neither CONFIG nor a configuration file. */
+export const WITHOUT_CONFIG: string = `on a hosted service, choose persistence of every write if it is offered; otherwise ${ENABLE_PERSISTENCE}`;
 const FIRST_FILE_POLLS = 10;
 const POLL_INTERVAL_MS = 100;
 
@@ -34,8 +36,12 @@ export async function readPersistence(
     info = parseInfo(String(await send(["info"])));
   }
   const enabled = info.get("aof_enabled");
-  if (enabled === undefined) return { level: "unknown", found: "unknown: INFO does not report persistence" };
-  if (enabled !== "1") return { level: "none", found: describeSnapshots(await readSetting(send, "save")) };
+  if (enabled === undefined)
+    return { level: "unknown", found: "unknown: INFO does not report persistence", advice: WITHOUT_CONFIG };
+  if (enabled !== "1") {
+    const save = await readSetting(send, "save");
+    return { level: "none", found: describeSnapshots(save), ...(save === undefined && { advice: WITHOUT_CONFIG }) };
+  }
   // If the rewrite was to create the file, the server acknowledges writes without having one.
   if (info.get("aof_last_write_status") === "err" || info.get("aof_last_bgrewrite_status") === "err") {
     const found = "the server failed to write or rewrite its append-only file";

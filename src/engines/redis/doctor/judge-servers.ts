@@ -1,6 +1,6 @@
 /** Judges the settings of each master and of its replicas. */
 import { FULL_MEMORY_ADVICE, isMemoryFull, mayHaveAbsentReplicas } from "../../../clients/redis/doctor/server-state.ts";
-import { ENABLE_PERSISTENCE } from "../../../clients/redis/doctor/persistence.ts";
+import { ENABLE_PERSISTENCE, WITHOUT_CONFIG } from "../../../clients/redis/doctor/persistence.ts";
 import { judgeClock, MAX_MEMBER_SKEW_MS } from "../../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
 import { guardedLoss } from "../../../core/diagnostics/recovery-findings.ts";
@@ -65,7 +65,7 @@ function judgePersistence(
     hasPause && level === "none"
       ? "; the pause covers an empty restart only if an earlier client reconnects within two seconds"
       : "";
-  const addsFlushes = level === "delayed" || advice === ENABLE_PERSISTENCE;
+  const addsFlushes = level === "delayed" || advice === ENABLE_PERSISTENCE || advice === WITHOUT_CONFIG;
   const remedy = addsFlushes ? withCost(advice, FLUSH_COST) : advice;
   return (level === "unknown" ? unknown : unsafe)("persistence", found + limit, orFencing(remedy));
 }

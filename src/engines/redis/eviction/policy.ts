@@ -1,4 +1,5 @@
 /** What a server's `maxmemory-policy` means for locks. `connect` and `doctor` share it. */
+import { evictionRemedy } from "../../../clients/redis/eviction-remedy.ts";
 import { INDEX_CHECK, INDEX_PERMISSIONS } from "../../../clients/redis/index-check.ts";
 import { isUnavailableCommand, type RedisClient, sendAgain, type ServerInfo } from "../../../clients/redis/index.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
@@ -50,7 +51,7 @@ export function judgeEviction(info: ServerInfo, options: RedisStoreOptions, isDe
       withCost("set noeviction before setting a limit", POLICY_COST),
     );
   const protect = isDenied ? indexAdvice(prefix) : "remove evictionProtection=false";
-  const remedy = isVolatile ? `set it to noeviction, or ${protect}` : "set it to noeviction or volatile-lru";
+  const remedy = isVolatile ? `set it to noeviction, or ${protect}` : evictionRemedy(policy);
   return unsafe("eviction", `${found}, so ${RISK}`, orFencing(withCost(remedy, POLICY_COST)));
 }
 
