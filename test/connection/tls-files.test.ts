@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createPrivateKey, generateKeyPairSync, X509Certificate } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { rootCertificates } from "node:tls";
@@ -85,20 +87,24 @@ const identity = file("");
 const pkcs12 = ["pkcs12", "-export", "-passout", "pass:s3cret", "-in", certificateFile, "-inkey", keyFile];
 execFileSync("openssl", [...pkcs12, "-out", identity]);
 
-test("a damaged, encrypted or mismatched client key is refused", async () => {
+test("a damaged, encrypted or mismatched client key is refused", async (t) => {
+  const listener = createServer((socket) => socket.destroy());
+  await once(listener.listen(0, "127.0.0.1"), "listening");
+  t.after(() => listener.close());
+  const host = `127.0.0.1:${listener.address().port}`;
   const own = `cert=${certificateFile}&key=`;
   for (const [content, message] of UNUSABLE_KEYS) {
     const urls = [
-      `rediss://127.0.0.1:1?${own}`,
-      `rediss://127.0.0.1:1?insecureTls=true&${own}`,
-      `redlock:rediss://127.0.0.1:1,rediss://127.0.0.1:2,rediss://127.0.0.1:3?${own}`,
-      ...["postgres", "mysql", "mongodb", "zookeeper"].map((scheme) => `${scheme}://127.0.0.1:1/app?tls=true&${own}`),
-      `postgres://127.0.0.1:1/app?sslcert=${certificateFile}&sslkey=`,
-      `mysql://127.0.0.1:1/app?tls=true&ssl-cert=${certificateFile}&ssl-key=`,
-      `kubernetes://127.0.0.1:1/app?${own}`,
+      `rediss://${host}?${own}`,
+      `rediss://${host}?insecureTls=true&${own}`,
+      `redlock:rediss://${host},rediss://${host},rediss://${host}?${own}`,
+      ...["postgres", "mysql", "mongodb", "zookeeper"].map((scheme) => `${scheme}://${host}/app?tls=true&${own}`),
+      `postgres://${host}/app?sslcert=${certificateFile}&sslkey=`,
+      `mysql://${host}/app?tls=true&ssl-cert=${certificateFile}&ssl-key=`,
+      `kubernetes://${host}/app?${own}`,
     ].map((start) => start + file(content));
     const both = file(readFileSync(certificateFile, "utf8") + String(content));
-    for (const url of [...urls, `mongodb://127.0.0.1:1/app?tls=true&tlsCertificateKeyFile=${both}`])
+    for (const url of [...urls, `mongodb://${host}/app?tls=true&tlsCertificateKeyFile=${both}`])
       await assert.rejects(connect(url), { code: "CONFIG", message }, url);
   }
   const wrong = `postgres://127.0.0.1:1/app?sslidentity=${identity}&sslpassword=wrong`;
