@@ -7,6 +7,9 @@ export const MAX_MARKER_TTL_MS: number = 1_100 * 86_400_000;
 /** The records of scheduled jobs have names with this prefix, which `query()` omits by default. */
 export const JOB_RECORD_PREFIX = "holdfast:job:";
 
+/** The record that every manager with a schedule polls. */
+export const TRIGGER_LOG: string = `${JOB_RECORD_PREFIX}triggers`;
+
 export interface Marker {
   /** The client that wrote it. */
   readonly client: Client;

@@ -1,4 +1,5 @@
 /** Records as the items of a DynamoDB table. */
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { refuseUnsafe } from "../../core/diagnostics/finding.ts";
 import type { RecordBackend, RecordChange, StoredRecord, SwapResult } from "../../core/record/backend.ts";
@@ -15,7 +16,7 @@ interface Page {
 }
 
 export class DynamodbBackend implements RecordBackend {
-  readonly traits: RecordBackend["traits"] = { engine: "dynamodb", survivesRestart: true, survivesFailover: true };
+  readonly traits: RecordBackend["traits"];
   /** An item holds 400 KiB, including its key and its other attributes. */
   readonly maxBytes: number = 390 * 1_024;
   /** The limits of one partition, which an item cannot span. Its reads are strongly consistent. */
@@ -33,6 +34,8 @@ export class DynamodbBackend implements RecordBackend {
   #items: Items;
 
   constructor(options: ResolvedOptions) {
+    const traits = { engine: "dynamodb", survivesRestart: true, survivesFailover: true };
+    this.traits = withTriggerPoll(traits, options.triggerPollMs);
     this.accepted = options.accepted;
     this.skewMs = options.maxClockSkewMs;
     this.#options = options;

@@ -2,6 +2,7 @@
 import { type AcceptedRisks, acceptedRisks, acceptOption, type AcceptOptions } from "../../config/accept.ts";
 import { factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
 import { parseUrl } from "../../config/url.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { pollIntervalOption } from "../../core/record/engine.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -53,6 +54,7 @@ export interface ResolvedOptions extends Readonly<
   readonly commandTimeoutMs: number;
   readonly connectTimeoutMs: number;
   readonly clock: Clock;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
 }
 
@@ -68,6 +70,7 @@ const PARAMETERS = {
   maxClockSkewMs: numberOption(0, 60_000),
   commandTimeoutMs: numberOption(100, 60_000),
   connectTimeoutMs: numberOption(100, 600_000),
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
 };
 const OPTIONS = {

@@ -1,4 +1,5 @@
 /** Records as Lease objects. */
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { Sweeper } from "../../core/lease/sweeper.ts";
 import type { RecordBackend, RecordChange, StoredRecord, SwapResult } from "../../core/record/backend.ts";
 import { sleep } from "../../runtime/clock.ts";
@@ -16,7 +17,7 @@ const MAX_KEYS_IN_USE = 10_000;
 const QUOTA_PAUSE_MS = 300;
 
 export class KubernetesBackend implements RecordBackend {
-  readonly traits = { engine: "kubernetes", survivesRestart: true, survivesFailover: true } as const;
+  readonly traits: RecordBackend["traits"];
   /** All annotations of an object share 256 KiB. */
   readonly maxBytes: number = 248 * 1024;
   readonly clockStepMs = 1_000;
@@ -45,6 +46,8 @@ export class KubernetesBackend implements RecordBackend {
   #serverMs = 0;
 
   constructor(settings: Settings) {
+    const traits = { engine: "kubernetes", survivesRestart: true, survivesFailover: true };
+    this.traits = withTriggerPoll(traits, settings.triggerPollMs);
     this.accepted = settings.accepted;
     this.#settings = settings;
     this.#api = new Api(settings);

@@ -4,6 +4,7 @@ import { type AcceptedRisks, acceptedRisks, acceptOption, type AcceptOptions } f
 import { factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
 import { contradiction, TLS_OPTIONS } from "../../config/tls.ts";
 import { parseUrl, type ServerUrl, urlText } from "../../config/url.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { type Cluster, fromFiles, fromKubeConfig, type KubeConfigLike, readWord } from "./credentials.ts";
@@ -34,7 +35,8 @@ export interface KubernetesOptions extends AcceptOptions {
 
 type Durations = Record<"maxClockSkewMs" | "commandTimeoutMs" | "connectTimeoutMs", number>;
 export type Settings = Readonly<
-  Required<Cluster> & Durations & { clock: Clock; labels: Labels; accepted?: AcceptedRisks }
+  Required<Cluster> &
+    Durations & { clock: Clock; labels: Labels; accepted?: AcceptedRisks; triggerPollMs?: number | undefined }
 >;
 
 const EXAMPLE = "kubernetes://host:6443/namespace?ca=FILE&tokenFile=FILE";
@@ -50,6 +52,7 @@ const OPTIONS = {
   maxClockSkewMs: numberOption(0, 60_000),
   commandTimeoutMs: numberOption(100, 3_600_000),
   connectTimeoutMs: numberOption(100, 3_600_000),
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   clock: factoryOption<Clock>(),
 };
@@ -65,7 +68,8 @@ export function resolveOptions(options: KubernetesOptions): Settings {
   const cluster = findCluster(url, values, accepted);
   const { namespace } = readOptions(OPTIONS, { namespace: values.namespace ?? cluster.namespace });
   if (namespace === undefined) throw new ConfigError(`the URL must name a namespace, as in ${EXAMPLE}`);
-  return { ...cluster, namespace, labels, maxClockSkewMs, commandTimeoutMs, connectTimeoutMs, clock, accepted };
+  const durations = { maxClockSkewMs, commandTimeoutMs, connectTimeoutMs, triggerPollMs: values.triggerPollMs };
+  return { ...cluster, ...durations, namespace, labels, clock, accepted };
 }
 
 /** The options of a URL that is used with a kubeconfig, which supplies the server and the credentials. */

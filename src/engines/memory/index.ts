@@ -7,6 +7,7 @@ import { checkKnown } from "../../config/known-options.ts";
 import { readOptions } from "../../config/option-table.ts";
 import { UrlParameters } from "../../config/parameters.ts";
 import { urlText } from "../../config/url.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { LeaseEngine } from "../../core/lease/lease-engine.ts";
 import { MemorySpace } from "./space.ts";
 import { MemoryStore } from "./store.ts";
@@ -37,19 +38,29 @@ function spaceNamed(name: string): MemorySpace {
  */
 export function memory(options: MemoryOptions = {}): Engine {
   checkKnown(options, ["name", "clock", "accept"] satisfies (keyof MemoryOptions)[]);
+  return createEngine(options, undefined);
+}
+
+function createEngine(options: MemoryOptions, triggerPollMs: number | undefined): Engine {
   // Memory has no risk to accept, but a program can use the same options for every engine.
   acceptedRisks(options.accept);
   const clock = options.clock ?? systemClock;
   const space = options.name === undefined ? new MemorySpace() : spaceNamed(options.name);
-  return new LeaseEngine(new MemoryStore(space, clock), clock);
+  return new LeaseEngine(new MemoryStore(space, clock, triggerPollMs), clock);
 }
 
 /** Creates the engine for `memory:` or `memory:NAME`. Equal URLs share their locks within one thread. */
 export function fromUrl(url: string | URL): Engine {
   const [name = "", ...query] = urlText(url).slice("memory:".length).split("?");
   const parameters = new UrlParameters(query.join("?"));
-  const { accept } = readOptions({ accept: acceptOption }, {}, parameters);
+  const { accept, triggerPollMs } = readOptions(
+    { accept: acceptOption, triggerPollMs: triggerPollOption },
+    {},
+    parameters,
+  );
   if (parameters.size > 0 || name.includes("#"))
-    throw new ConfigError("a memory: URL must not have parameters other than accept. Use a name, such as memory:test");
-  return memory({ name, accept });
+    throw new ConfigError(
+      "a memory: URL must not have parameters other than accept and triggerPollMs. Use a name, such as memory:test",
+    );
+  return createEngine({ name, accept }, triggerPollMs);
 }

@@ -1,4 +1,5 @@
 /** A connection to a memory space: the lease store that `LeaseEngine` drives. */
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import type { Clock, Instant } from "../../runtime/clock.ts";
 import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -23,12 +24,13 @@ const TRAITS: Traits = {
 };
 
 export class MemoryStore implements LeaseStore {
-  readonly traits: Traits = TRAITS;
+  readonly traits: Traits;
   readonly #space: MemorySpace;
   readonly #clock: Clock;
   #events: StoreEvents | undefined;
 
-  constructor(space: MemorySpace, clock: Clock) {
+  constructor(space: MemorySpace, clock: Clock, triggerPollMs?: number) {
+    this.traits = withTriggerPoll(TRAITS, triggerPollMs);
     this.#space = space;
     this.#clock = clock;
   }

@@ -1,4 +1,5 @@
 /** Records as MongoDB documents. */
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { enforce, type Finding, refuseUnsafe } from "../../core/diagnostics/finding.ts";
 import type { RecordBackend, RecordChange, StoredRecord, SwapResult } from "../../core/record/backend.ts";
@@ -23,16 +24,19 @@ export class MongodbBackend implements RecordBackend {
   readonly #connection: Connection;
   readonly #documents: Documents;
   readonly #wakeups: Wakeups;
+  readonly #triggerPollMs: number | undefined;
 
   constructor(options: ResolvedOptions) {
     this.accepted = options.accepted;
+    this.#triggerPollMs = options.triggerPollMs;
     this.#connection = new Connection(options);
     this.#documents = new Documents(this.#connection);
     this.#wakeups = new Wakeups(this.#connection);
   }
 
   get traits(): RecordBackend["traits"] {
-    return { engine: "mongodb", survivesRestart: true, survivesFailover: this.#connection.isReplicated };
+    const traits = { engine: "mongodb", survivesRestart: true, survivesFailover: this.#connection.isReplicated };
+    return withTriggerPoll(traits, this.#triggerPollMs);
   }
 
   async open(connectionId: string, abandoned?: AbortSignal): Promise<void> {

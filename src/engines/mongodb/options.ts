@@ -6,6 +6,7 @@ import { refuseStrayCharacters } from "../../config/stray-characters.ts";
 import { readTls, type TlsSettings } from "../../config/tls.ts";
 import { checkClientKey, readPem } from "../../config/tls-files.ts";
 import { decode, parseUrl, type ServerUrl } from "../../config/url.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { pollIntervalOption } from "../../core/record/engine.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -49,6 +50,7 @@ export interface ResolvedOptions {
   readonly connectTimeoutMs: number;
   readonly pollIntervalMs?: number | undefined;
   readonly clock: Clock;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
 }
 
@@ -60,6 +62,7 @@ const OPTIONS = {
   commandTimeoutMs: numberOption(100, 60_000),
   connectTimeoutMs: numberOption(100, 600_000),
   pollIntervalMs: pollIntervalOption,
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   clock: factoryOption<Clock>(),
 };
@@ -80,13 +83,14 @@ export function resolveOptions(options: MongodbOptions): ResolvedOptions {
   const has = (method: string): boolean => typeof Reflect.get(Object(client), method) === "function";
   if (url === undefined && !["db", "command", "asPromise"].some(has))
     throw new ConfigError("client must be a MongoClient, a Db or mongoose.connection. Pass a URL as url.");
-  const { pollIntervalMs, accept } = values;
+  const { pollIntervalMs, triggerPollMs, accept } = values;
   return {
     source,
     database,
     commandTimeoutMs,
     connectTimeoutMs,
     pollIntervalMs,
+    triggerPollMs,
     clock,
     accepted: acceptedRisks(accept),
   };

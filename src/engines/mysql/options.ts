@@ -3,6 +3,7 @@ import { type AcceptedRisks, acceptedRisks, acceptOption, type AcceptOptions } f
 import { SQL_OPTIONS, type SqlOptions, withSqlDefaults } from "../../clients/sql/pool-options.ts";
 import { factoryOption, numberOption, readOptions } from "../../config/option-table.ts";
 import { parseUrl } from "../../config/url.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { DEFAULT_RECOVERY_MS, MAX_RECOVERY_MS } from "../../core/contract/recovery-gate.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -67,6 +68,7 @@ export interface ResolvedOptions extends SqlOptions {
   readonly replicaCount: number | undefined;
   readonly reconnectTimeoutMs: number;
   readonly recoveryMs: number;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
 }
 
@@ -77,6 +79,7 @@ const OPTIONS = {
   pool: factoryOption<PoolLike>(),
   url: factoryOption<string | URL>(),
   connection: factoryOption<ConnectionSettings>(),
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   ...SQL_OPTIONS,
   recoveryMs: numberOption(0, MAX_RECOVERY_MS),
@@ -105,6 +108,7 @@ export function resolveOptions(options: MysqlOptions): ResolvedOptions {
   return {
     ...common,
     accepted: acceptedRisks(values.accept),
+    triggerPollMs: values.triggerPollMs,
     settings,
     isTlsOptional: fromUrl?.isTlsOptional ?? false,
     waitingConnections: values.waitingConnections ?? 4,

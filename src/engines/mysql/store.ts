@@ -3,6 +3,7 @@
  * tables.
  */
 import type { AcceptedRisks } from "../../config/accept.ts";
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { RecoveryGate } from "../../core/contract/recovery-gate.ts";
@@ -61,7 +62,7 @@ export class MysqlStore extends SqlStore implements LeaseStore {
 
   /** `wakeups` and `survivesRestart` reflect the server once the store is open. */
   get traits(): Traits {
-    return {
+    const traits: Traits = {
       engine: "mysql",
       ...SQL_TRAITS,
       weights: true,
@@ -69,6 +70,7 @@ export class MysqlStore extends SqlStore implements LeaseStore {
       scope: "network",
       survivesRestart: this.#opened?.server.keepsCommits !== false,
     };
+    return withTriggerPoll(traits, this.#options.triggerPollMs);
   }
 
   async open(events: StoreEvents): Promise<void> {

@@ -63,6 +63,7 @@ export class Database {
   #listener: WakeupListener | undefined;
   #schema: SchemaState | undefined;
   #damagedForMs = 0;
+  #isNeon = false;
   #hasWarned = false;
   #isClosed = false;
 
@@ -101,6 +102,11 @@ export class Database {
 
   get gate(): RecoveryGate | undefined {
     return this.#marker?.gate;
+  }
+
+  /** As of the latest connection. */
+  get isNeon(): boolean {
+    return this.#isNeon;
   }
 
   /** Undefined where notifications do not arrive. */
@@ -240,6 +246,7 @@ export class Database {
       // An old script or backup may have replaced the routines that the open connections use.
       if (isOutdated) this.#pool.dropIdle();
       this.#checkServer(server);
+      this.#isNeon = server.isNeon;
       if (server.standbyNames) await this.#checkStandby(connection);
       if (server.isDirect) this.#direct.add(connection);
       if (this.#schema === undefined) await this.#initialize(connection, server, signal);

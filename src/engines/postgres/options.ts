@@ -2,6 +2,7 @@
 import { type AcceptedRisks, acceptedRisks, acceptOption, type AcceptOptions } from "../../config/accept.ts";
 import { SQL_OPTIONS, type SqlOptions, withSqlDefaults } from "../../clients/sql/pool-options.ts";
 import { factoryOption, numberOption, type Option, readOptions, stringOption } from "../../config/option-table.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { DEFAULT_RECOVERY_MS, MAX_RECOVERY_MS } from "../../core/contract/recovery-gate.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -62,6 +63,7 @@ export interface ResolvedOptions extends SqlOptions {
   readonly schema: string;
   readonly changeFeeds: readonly string[];
   readonly recoveryMs: number;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
 }
 
@@ -82,6 +84,7 @@ const OPTIONS = {
   schema: schemaOption,
   changeFeeds: stringOption("* or names of replication slots, separated by commas", /^(\*|[a-z\d_]+(,[a-z\d_]+)*)$/),
   recoveryMs: numberOption(0, MAX_RECOVERY_MS),
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   ...SQL_OPTIONS,
 };
@@ -104,6 +107,7 @@ export function resolveOptions(options: PostgresOptions): ResolvedOptions {
   return {
     ...common,
     accepted: acceptedRisks(values.accept),
+    triggerPollMs: values.triggerPollMs,
     driver,
     schema: values.schema ?? DEFAULT_SCHEMA,
     changeFeeds: values.changeFeeds?.split(",") ?? [],

@@ -43,6 +43,8 @@ export interface ServerInfo {
   readonly isDirect: boolean;
   /** Its WAL functions fail unless `wal_level` is logical, so it has no identity to rely on. */
   readonly isAurora: boolean;
+  /** Its safekeepers store the WAL before a commit is confirmed, so it always runs with `fsync` off. */
+  readonly isNeon: boolean;
   readonly usesLogicalReplication: boolean;
   /** Read only if `usesLogicalReplication`, and if the role may. */
   readonly replication?: Replication | undefined;
@@ -116,7 +118,7 @@ export function judgeServer(server: ServerInfo): readonly Finding[] {
   ];
 }
 
-function judgePersistence({ isDurable, isUnlogged }: ServerInfo): Finding {
+function judgePersistence({ isDurable, isUnlogged, isNeon }: ServerInfo): Finding {
   if (isUnlogged) {
     const found =
       "Holdfast's tables are unlogged, so a crash or failover loses all locks and job records; a clean restart keeps them";
@@ -126,6 +128,7 @@ function judgePersistence({ isDurable, isUnlogged }: ServerInfo): Finding {
       failover: "no",
     });
   }
+  if (isNeon) return withSurvival(good("persistence", "Neon's storage makes each grant durable"), { restart: "yes" });
   if (isDurable) return withSurvival(good("persistence", "each grant is flushed to disk"), { restart: "yes" });
   const found =
     "PostgreSQL runs with fsync or full_page_writes off, so a host crash can lose locks; a clean restart keeps them";

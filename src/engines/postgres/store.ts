@@ -1,5 +1,6 @@
 /** The lease store in PostgreSQL. Each operation is one call of a procedure in sql/. */
 import type { AcceptedRisks } from "../../config/accept.ts";
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import type { Client, InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { RecoveryGate } from "../../core/contract/recovery-gate.ts";
@@ -46,7 +47,7 @@ export class PostgresStore extends SqlStore implements LeaseStore {
   }
 
   get traits(): Traits {
-    return {
+    const traits: Traits = {
       engine: "postgres",
       ...SQL_TRAITS,
       weights: true,
@@ -54,6 +55,8 @@ export class PostgresStore extends SqlStore implements LeaseStore {
       scope: this.#options.driver.singleSession ? "process" : "network",
       survivesRestart: true,
     };
+    // A poll would keep a Neon compute from scaling to zero.
+    return withTriggerPoll(traits, this.#options.triggerPollMs ?? (this.#database.isNeon ? 0 : undefined));
   }
 
   async open(events: StoreEvents): Promise<void> {

@@ -11,6 +11,7 @@ import {
   type RedisClient,
 } from "../../clients/redis/index.ts";
 import { booleanOption, factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { DEFAULT_RECOVERY_MS, MAX_RECOVERY_MS } from "../../core/contract/recovery-gate.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -59,6 +60,7 @@ export interface RedisStoreOptions {
   /** Creates a client that is not connected yet. */
   readonly connect: () => Promise<RedisClient>;
   readonly clock: Clock;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
   readonly prefix: string;
   readonly recoveryMs: number;
@@ -83,6 +85,7 @@ const OPTIONS = {
   evictionProtection: booleanOption,
   commandTimeoutMs: numberOption(50, 60_000),
   connectTimeoutMs: numberOption(50, 60_000),
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   clock: factoryOption<Clock>(),
 };

@@ -4,6 +4,7 @@ import { systemClock, type Clock } from "../../runtime/clock.ts";
 import type { Engine } from "../../core/contract/engine.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { factoryOption, readOptions } from "../../config/option-table.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { openSource, type AnyRedisClient } from "../../clients/redis/open.ts";
 import type { RedisUrl } from "../../clients/redis/url.ts";
 import { RedlockEngine } from "./engine.ts";
@@ -25,6 +26,7 @@ const OPTIONS = {
   ...SETTINGS,
   clients: factoryOption<readonly AnyRedisClient[]>(),
   urls: factoryOption<readonly (string | URL)[]>(),
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   clock: factoryOption<Clock>(),
 };
@@ -36,12 +38,19 @@ const OPTIONS = {
 export function redlock(options: RedlockOptions): Engine {
   const parsed = Array.isArray(options?.urls) ? parseNodeUrls(options.urls) : undefined;
   const parameters = sharedParameters(parsed ?? [], OPTIONS);
-  const { clients, urls, accept, clock = systemClock, ...given } = readOptions(OPTIONS, options, parameters);
+  const {
+    clients,
+    urls,
+    accept,
+    triggerPollMs,
+    clock = systemClock,
+    ...given
+  } = readOptions(OPTIONS, options, parameters);
   if ((clients === undefined) === (urls === undefined) || !Array.isArray(clients ?? urls)) {
     throw new ConfigError("redlock() requires either an array of clients or an array of urls, but not both");
   }
   const targets = [...(clients ?? parsed ?? [])];
-  const settings = { ...resolveOptions(targets.length, given), accepted: acceptedRisks(accept) };
+  const settings = { ...resolveOptions(targets.length, given), triggerPollMs, accepted: acceptedRisks(accept) };
   return new RedlockEngine(settings, clock, () => openServers(targets, clock, settings.connectTimeoutMs));
 }
 

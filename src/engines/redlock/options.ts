@@ -62,6 +62,7 @@ type Defaulted = { readonly [Name in keyof RedlockSettings]-?: NonNullable<Redlo
 export interface Settings extends Defaulted {
   readonly nodes: number;
   readonly quorum: number;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
 }
 

@@ -35,6 +35,7 @@ export const BEFORE_ALL_NAMES = "";
 export interface StoreOptions {
   readonly path: string;
   readonly clock: Clock;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
   readonly guarded?: ProcessGroup | undefined;
   /** The lock file stays open until the process exits. */

@@ -3,6 +3,7 @@ import { UrlParameters } from "../../config/parameters.ts";
 import { acceptedRisks, acceptOption, type AcceptOptions } from "../../config/accept.ts";
 import type { WithUncheckedUrl } from "../../config/url.ts";
 import { booleanOption, factoryOption, readOptions, stringOption } from "../../config/option-table.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { describeGroup } from "../../platform/process-group.ts";
 import { systemClock, type Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -37,6 +38,7 @@ const OPTIONS = {
   path: { expected, accepts },
   guardedPid: factoryOption<number>(),
   endsWithProcess: booleanOption,
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   clock: factoryOption<Clock>(),
 };
@@ -53,11 +55,12 @@ export function resolveOptions(options: SqliteOptions | WithUncheckedUrl<SqliteU
     path,
     guardedPid,
     endsWithProcess,
+    triggerPollMs,
     accept,
     clock = systemClock,
   } = readOptions(OPTIONS, { ...given, ...location }, parameters);
   parameters.refuseUnknown([OPTIONS], HARMLESS);
   if (path === undefined) throw new ConfigError("sqlite() requires the path of the lock file, or a url");
   const guarded = guardedPid === undefined ? undefined : describeGroup(guardedPid);
-  return { path, clock, guarded, endsWithProcess, accepted: acceptedRisks(accept) };
+  return { path, clock, guarded, endsWithProcess, triggerPollMs, accepted: acceptedRisks(accept) };
 }

@@ -1,6 +1,7 @@
 /** The lock file as a lease store. Each operation runs in a write transaction. */
 import { resolve } from "node:path";
 import type { AcceptedRisks } from "../../config/accept.ts";
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { type Instant, setImmediate, yieldToEventLoop } from "../../runtime/clock.ts";
 import type { InspectOptions, OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -33,7 +34,7 @@ const MAX_BACKLOG = 100_000;
 const DELETED: Answer = { state: "gone", reason: "deleted" };
 
 export class SqliteStore implements LeaseStore {
-  readonly traits: Traits = TRAITS;
+  readonly traits: Traits;
   #options: StoreOptions;
   #events: StoreEvents | undefined;
   #connection: Connection | undefined;
@@ -43,6 +44,7 @@ export class SqliteStore implements LeaseStore {
   #lostClosed: Promise<void> = Promise.resolve();
 
   constructor(options: StoreOptions) {
+    this.traits = withTriggerPoll(TRAITS, options.triggerPollMs);
     this.#options = options;
   }
 

@@ -7,6 +7,7 @@ import { booleanOption, factoryOption, numberOption, readOptions, stringOption }
 import { UrlParameters } from "../../config/parameters.ts";
 import { readTls, TLS_OPTIONS } from "../../config/tls.ts";
 import { checkClientKey } from "../../config/tls-files.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { engineError } from "./errors.ts";
@@ -14,6 +15,7 @@ import { LOGIN_OPTIONS, parseZooKeeperUrl, readLogin } from "./url.ts";
 
 export interface SessionSettings {
   readonly clock: Clock;
+  readonly triggerPollMs?: number | undefined;
   readonly accepted?: AcceptedRisks | undefined;
   /** `host:port,host:port`. */
   readonly servers: string;
@@ -45,6 +47,7 @@ const OPTIONS = {
   sasl: factoryOption<SaslOptions>(),
   acl: factoryOption<Acl>(),
   tls: factoryOption<TlsOptions | false>(),
+  triggerPollMs: triggerPollOption,
   accept: acceptOption,
   clock: factoryOption<Clock>(),
 };
@@ -76,6 +79,7 @@ export function resolveOptions(options: object): SessionSettings {
   return {
     clock: values.clock ?? systemClock,
     accepted: acceptedRisks(values.accept),
+    triggerPollMs: values.triggerPollMs,
     servers,
     root,
     fair: values.fair ?? true,

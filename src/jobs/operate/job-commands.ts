@@ -18,11 +18,11 @@ const LOCK_WAIT_MS = 60_000;
 const RUN_KEY_ID_LENGTH = 8;
 
 /**
- * Makes one replica that schedules the job run it once, even if it is paused. The run starts within ten seconds, or after
- * a run in progress, and its callback receives the latest tick. It is not retried. A trigger replaces one that is still
- * waiting, and expires after a day.
+ * Makes one replica that schedules the job run it once, even if it is paused. The run starts after the next poll (see
+ * `triggerPollMs`), or after a run in progress, and its callback receives the latest tick. It is not retried. A trigger
+ * replaces one that is still waiting, and expires after a day.
  * @returns The key under which `describeJob` lists the run, as soon as the trigger is stored.
- * @throws `ConfigError` unless `scheduleJob` has scheduled the job.
+ * @throws `ConfigError` unless `scheduleJob` has scheduled the job on replicas that poll for triggers.
  * @example
  * import { connect, describeJob, triggerJob } from "holdfast";
  *
@@ -39,6 +39,13 @@ export async function triggerJob(locks: ScheduledJobs, name: string): Promise<st
       throw refusal(
         name,
         "has no replica to trigger, because scheduleJob does not run it. Start it with a new run key.",
+      );
+    }
+    if (history.value.ignoresTriggers) {
+      throw refusal(
+        name,
+        "cannot be triggered, because its replicas do not poll for triggers: their triggerPollMs is 0, " +
+          "which is the default on Neon and Upstash. Restart them with a triggerPollMs such as 5000.",
       );
     }
     const runKey = `trigger-${newRequestId(clock).slice(0, RUN_KEY_ID_LENGTH)}`;

@@ -1,4 +1,5 @@
 /** The durable record of a job's schedule and last runs. It is written when a run starts and again when it ends. */
+import type { Traits } from "../../core/contract/engine.ts";
 import { MAX_MARKER_TTL_MS } from "../../core/contract/markers.ts";
 import type { JobLastRun } from "../job.ts";
 import { earlierRunsAfter, type RecentRuns, type StoredRun } from "./recent-runs.ts";
@@ -16,6 +17,8 @@ export interface JobHistory extends RecentRuns {
   readonly schedule: Schedule;
   /** Present if `scheduleJob` runs the job. The ticks of `schedule` count from this time. */
   readonly scheduledMs?: number | undefined;
+  /** Present if the replica that last started the schedule or ran a tick does not poll for triggers. */
+  readonly ignoresTriggers?: true | undefined;
   /** The ticks before this time have started or have been reported. */
   readonly reportedMs?: number | undefined;
   /** The latest period that has started. Neither a run key nor a backfill replaces it. */
@@ -64,6 +67,11 @@ export function hasSchedule(history: JobHistory | undefined): boolean {
   return history !== undefined && (history.latest !== null || history.scheduledMs !== undefined);
 }
 
+/** Records whether the manager with these traits, which schedules the job, polls for triggers. */
+export function scheduledBy<History extends JobHistory>(history: History, { triggerPollMs }: Traits): History {
+  return { ...history, ignoresTriggers: triggerPollMs === 0 || undefined };
+}
+
 export function afterStart(
   previous: JobHistory | undefined,
   name: string,
@@ -94,8 +102,8 @@ export function afterStart(
   const latest =
     startMs === null || endMs === null ? null : { id, startMs, endMs, outcome: run.outcome, ...retry, ...mode };
   const scheduledMs = previous?.scheduledMs ?? (startedBy === "tick" ? latest?.startMs : undefined);
-  const { reportedMs, lastSuccessMs = null } = previous ?? {};
-  return { name, schedule, scheduledMs, reportedMs, run, earlier, latest, lastSuccessMs };
+  const { ignoresTriggers, reportedMs, lastSuccessMs = null } = previous ?? {};
+  return { name, schedule, scheduledMs, ignoresTriggers, reportedMs, run, earlier, latest, lastSuccessMs };
 }
 
 /** Keeps what the retries of `latest` depend on through a manual run. */

@@ -4,11 +4,10 @@
  * job's trigger.
  */
 import type { Client } from "../../core/contract/engine.ts";
-import { JOB_RECORD_PREFIX, type Markers } from "../../core/contract/markers.ts";
+import { type Markers, TRIGGER_LOG } from "../../core/contract/markers.ts";
 import { labelled, withLabel } from "../../core/locks/codec.ts";
 import { TRIGGER_TTL_MS } from "./job-records.ts";
 
-export const TRIGGER_LOG: string = `${JOB_RECORD_PREFIX}triggers`;
 const MAX_ENTRIES = 100;
 
 export async function readTriggerLog(markers: Markers): Promise<string[]> {

@@ -10,7 +10,14 @@ import { tokenTimeMs, wrongClock } from "../checks/clock-check.ts";
 import type { JobWarning } from "../job.ts";
 import { registerJob } from "../records/job-directory.ts";
 import { errorOf } from "../records/job-error.ts";
-import { afterEnd, afterStart, type JobHistory, type RunEnd, type RunMode } from "../records/job-history.ts";
+import {
+  afterEnd,
+  afterStart,
+  type JobHistory,
+  type RunEnd,
+  type RunMode,
+  scheduledBy,
+} from "../records/job-history.ts";
 import { type JobState, retentionMs, type RunOutcome } from "../records/job-records.ts";
 import * as warnings from "../checks/job-warnings.ts";
 import type { StoredRun } from "../records/recent-runs.ts";
@@ -51,6 +58,8 @@ export class RunRecorder {
     const { label, host, pid } = labelled(client);
     const start = { by: { label, host, pid }, token: String(lock.token), startMs: requests.clock.wallMs() };
     let history = afterStart(state.history?.value, name, occurrence, start, mode);
+    // A flush deletes what the start of the schedule has recorded, and so does a run of the previous release.
+    if (mode.startedBy === "tick") history = scheduledBy(history, requests.engine.traits);
     // A run key must not replace a schedule that is known only from a client without a history, either.
     if (history.schedule.runKey !== undefined && state.schedule !== null && state.schedule.runKey === undefined) {
       history = { ...history, schedule: state.schedule };

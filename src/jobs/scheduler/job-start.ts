@@ -7,7 +7,7 @@ import { bookkeepingRequest } from "../records/bookkeeping-request.ts";
 import type { Tick } from "../calendar/cron.ts";
 import type { JobWarning } from "../job.ts";
 import { registerJob } from "../records/job-directory.ts";
-import { isCrashLoop, type JobHistory } from "../records/job-history.ts";
+import { isCrashLoop, type JobHistory, scheduledBy } from "../records/job-history.ts";
 import { notRecorded, warning } from "../checks/job-warnings.ts";
 import {
   type DeadRun,
@@ -135,7 +135,7 @@ export class JobStart {
       catchesUp && stored.latest?.startMs !== this.#tick.startMs ? this.#tick.startMs : Math.floor(nowMs) + 1;
     const isSame = describeSchedule(stored.schedule) === describeSchedule(schedule);
     const history: JobHistory = {
-      ...stored,
+      ...scheduledBy(stored, requests.engine.traits),
       schedule,
       scheduledMs: isSame ? (stored.scheduledMs ?? stored.latest?.startMs ?? firstMs) : firstMs,
       ...(reported && { reportedMs: Math.min(reported.last.startMs + 1, firstMs) }),

@@ -1,17 +1,21 @@
 /** Tells the schedules of one manager about their triggers. While there are none, that costs one read per poll. */
+import { TRIGGER_LOG } from "../../core/contract/markers.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
 import { pause } from "../../core/locks/recipes/leader.ts";
 import { markersOf } from "../records/hold-markers.ts";
 import type { Trigger } from "../records/job-records.ts";
-import { readTriggerLog, TRIGGER_LOG, triggeredSince } from "../records/trigger-log.ts";
+import { readTriggerLog, triggeredSince } from "../records/trigger-log.ts";
 import { inTurn } from "./lanes.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 
-const POLL_MS = 5_000;
+const DEFAULT_POLL_MS = 5_000;
 
 const watches = new WeakMap<Requests, TriggerWatch>();
 
-/** Calls `onTrigger` at least once for each pending trigger, until the returned function is called. */
+/**
+ * Calls `onTrigger` at least once for each pending trigger, until the returned function is called. With a `triggerPollMs`
+ * of 0, that covers only the triggers that are pending now.
+ */
 export function watchTriggers(job: ScheduledJob, onTrigger: (trigger: Trigger) => void): () => void {
   const watch = watches.get(job.requests) ?? new TriggerWatch(job.requests);
   watches.set(job.requests, watch);
@@ -54,10 +58,12 @@ class TriggerWatch {
       const { signal } = this.#wakeUp;
       // The next poll makes up for a failure, and the ticks report an unusable store.
       const hasRead = await this.#poll().catch(() => false);
+      // An engine knows its service only once it has connected.
+      const { scope, triggerPollMs = DEFAULT_POLL_MS } = engine.traits;
+      const isOff = triggerPollMs === 0;
       // A store within the process loses no notification. Polls would slow down a test that advances its clock by months.
-      if (hasRead && engine.traits.scope === "process")
-        unwatch ??= engine.watch?.(TRIGGER_LOG, () => this.#wakeUp.abort());
-      if (!hasRead || unwatch === undefined) await pause(clock, POLL_MS, signal);
+      if (hasRead && !isOff && scope === "process") unwatch ??= engine.watch?.(TRIGGER_LOG, () => this.#wakeUp.abort());
+      if (!hasRead || (!isOff && unwatch === undefined)) await pause(clock, triggerPollMs || DEFAULT_POLL_MS, signal);
       else if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
     }
     unwatch?.();

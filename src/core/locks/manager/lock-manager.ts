@@ -1,5 +1,7 @@
 /** The methods of a lock manager, except those for scheduled jobs. `src/lock-manager.ts` documents them. */
 import { acceptedRisks } from "../../../config/accept.ts";
+import { readOptions } from "../../../config/option-table.ts";
+import { triggerPollOption } from "../../../config/trigger-poll.ts";
 import { detached } from "../../../runtime/context.ts";
 import { NotSupportedError } from "../../../runtime/errors.ts";
 import { READ_BYTES } from "./backlog.ts";
@@ -193,12 +195,13 @@ function bindMembers(manager: EngineLockManager, prototype: EngineLockManager): 
 
 /** Opens `engine` and puts a lock manager on it. The manager owns the engine from then on. */
 export async function openLockManager(given: Engine, options: ConnectOptions = {}): Promise<EngineLockManager> {
-  checkObject(options, [...LEASE_OPTIONS, "lazy", "onDeadlock", "accept"]);
-  const { lazy, accept, ...defaults } = options;
+  checkObject(options, [...LEASE_OPTIONS, "lazy", "onDeadlock", "accept", "triggerPollMs"]);
+  const { lazy, accept, triggerPollMs, ...defaults } = options;
+  readOptions({ triggerPollMs: triggerPollOption }, { triggerPollMs });
   for (const check of acceptedRisks(accept)) given.accepted?.add(check);
   checkOnDeadlock(defaults.onDeadlock);
   const storeWaitMs = checkStoreWait(defaults.storeWaitMs);
-  const engine = new ManagedEngine(given);
+  const engine = new ManagedEngine(given, triggerPollMs ?? undefined);
   await (flag("lazy", lazy) ? detached(() => given.prepare?.()) : openEngine(engine, storeWaitMs));
   try {
     checkLease({}, defaults, engine.traits);

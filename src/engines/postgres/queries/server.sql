@@ -20,6 +20,7 @@ SELECT json_build_object(
   'standbyNames', current_setting('synchronous_standby_names', true),
   'usesLogicalReplication', pg_relation_size('pg_catalog.pg_publication') + pg_relation_size('pg_catalog.pg_subscription_rel') > 0,
   'isAurora', to_regproc('aurora_version') IS NOT NULL,
+  'isNeon', coalesce(current_setting('neon.timeline_id', true), '') <> '',
   'isDirect', pg_backend_pid()::text = $2::text,
   'configured', ARRAY(
     SELECT set_config(name, value, false) FROM (VALUES ('default_transaction_isolation', 'read committed'), ('statement_timeout', '0'),
