@@ -24,6 +24,8 @@ interface EnvFile {
   readonly variables: Variables;
   /** Whether an unquoted `#` ends the variable's value in the middle of a word. */
   readonly isCut: (name: string) => boolean;
+  /** Whether an invisible character or an invalid byte makes the parser skip the variable. */
+  readonly isObscured: (name: string) => boolean;
   readonly isSingleQuoted: (name: string) => boolean;
 }
 
@@ -57,6 +59,7 @@ export function withheldVariables(): NodeJS.ProcessEnv {
 /** Each of these would give the variable another value than the file's author meant. The value may be a secret. */
 function valueProblem(file: EnvFile, name: string): string | undefined {
   const value = file.variables[name] ?? "";
+  if (file.isObscured(name)) return "has an invisible character or invalid UTF-8 before its =. Retype the line.";
   if (file.isCut(name)) return "ends at an unquoted #. Put the value in single quotes, or a space before a comment.";
   if (value.includes("${") && !file.isSingleQuoted(name)) {
     return "refers to another variable, which is not expanded. Write the complete value, or use single quotes for a literal ${…}.";
@@ -123,7 +126,8 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
   const withoutQuotes = parse(text.replaceAll("'", "\0"));
   return {
     path,
-    variables,
+    variables: { ...parse(text.replaceAll(/[\p{Cf}\ufffd]/gu, "")), ...variables },
+    isObscured: (name) => variables[name] === undefined,
     isCut: (name) => withoutComments[name]?.startsWith(`${variables[name]}\0`) === true,
     isSingleQuoted: (name) => withoutQuotes[name]?.startsWith("\0") === true && !variables[name]?.startsWith("'"),
   };

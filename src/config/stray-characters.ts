@@ -4,9 +4,10 @@
  */
 import { ConfigError } from "../runtime/errors.ts";
 
-const PUNCTUATION = /[;"'`‘’“”„\\]/;
+/** A final comma is left over from a list. */
+const PUNCTUATION = /[;"'`‘’“”„\\]|,$/;
 /** A file name can have an apostrophe, and Windows separates directories with backslashes. */
-const PUNCTUATION_IN_PATH = /[;"`‘“”„]/;
+const PUNCTUATION_IN_PATH = /[;"`‘“”„]|,$/;
 /** A space is visible only between other characters. U+FFFD replaces a byte that was decoded wrongly. */
 const INVISIBLE = /^ | $|(?! )[\p{Z}\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\ufffd]/u;
 

@@ -77,6 +77,8 @@ test("a value that would not arrive as written is refused by name, unless it is 
     assert.deepEqual(await load("env-file", [".env"], { ...label, A: "" }), { ...label, A: "" });
     assert.deepEqual(await load("env-file", [".env", "later"], { ...label }), { ...label, A: "later" });
   }
+  writeFileSync(join(cwd, ".env"), "\u200bA=1");
+  await assert.rejects(load("env-file", [".env"]), { message: /^A in .*invisible character/ });
   assert.deepEqual(await load("env-file", ["literal"]), { A: "x#${B}=", B: "1#2", C: "\n${A}" });
 });
 

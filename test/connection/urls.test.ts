@@ -109,7 +109,7 @@ test("a stray character in a name that selects the locks is refused, unless it i
       const message = new RegExp(`contains .*other locks.*write it as ${escape} `);
       await assert.rejects(engineForUrl(`${start}${stray}b`), { code: "CONFIG", message }, start + stray);
     }
-    await assert.rejects(engineForUrl(`${start};`), { code: "CONFIG" });
+    for (const end of ";,") await assert.rejects(engineForUrl(start + end), { code: "CONFIG" }, start + end);
     await engineForUrl(`${start}%3B%E2%80%8Bé`);
   }
   for (const url of ["dynamodb://locks;", "kubernetes://h/a;", "postgres://h/d?holdfastSchema=a &migrate=true"])
