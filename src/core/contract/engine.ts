@@ -38,6 +38,11 @@ export interface Traits {
   readonly survivesFailover: boolean;
   /** Mutual exclusion survives a jump of the store's wall clock. */
   readonly survivesClockJump: boolean;
+  /**
+   * As the manager's option or the URL sets it, or 0 on a service that charges for an idle client's polls.
+   * @internal
+   */
+  readonly triggerPollMs?: number | undefined;
 }
 
 /** Why a request is waiting, as far as the engine knows. Used for the timeout error and for `storeWaitMs`. */

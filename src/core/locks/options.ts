@@ -63,6 +63,11 @@ export interface ConnectOptions extends LeaseOptions, DeadlockOptions, AcceptOpt
    * call tries to connect and rejects with the error that `connect` would have thrown. Default: false.
    */
   lazy?: boolean | undefined;
+  /**
+   * How often a manager with schedules polls for the requests of `triggerJob`: from 10 ms to 12 hours, or 0 for never.
+   * It overrides the URL parameter of the same name. Default: 5,000, or 0 on Neon and Upstash.
+   */
+  triggerPollMs?: number | undefined;
 }
 
 export interface TryOptions extends LeaseOptions {

@@ -39,6 +39,8 @@ export interface RunOptions extends SendOptions {
    * For `runMany` in a Cluster: how long after the first answer the items that are still unanswered count as failed.
    */
   readonly patienceMs?: number;
+  /** Neither starts a sweep nor adds its keys to a cleanup index. */
+  readonly skipsCleanup?: boolean;
 }
 
 /** Replaces the answer "held" if too few replicas acknowledged it. */
@@ -121,7 +123,7 @@ export class ScriptRunner {
     const allKeys = readsMarker ? ([...keys, this.#markerKey] as const) : keys;
     const seal = script === "request" ? this.#topology.sealOf(keys[0]) : [];
     const send = () => this.#send(compiled, allKeys, [...args, ...seal, this.#canary()], options);
-    if (cleanup === undefined || script === "expire") return send();
+    if (cleanup === undefined || script === "expire" || options.skipsCleanup === true) return send();
     cleanup.touch();
     if (protection !== "on" || !this.isSharded) return send();
     // A request follows its entry, so that a crash in between leaves no unlisted key.

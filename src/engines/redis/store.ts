@@ -3,6 +3,7 @@
  * format.
  */
 import type { AcceptedRisks } from "../../config/accept.ts";
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { PRIORITY, type RedisClient } from "../../clients/redis/index.ts";
 import type { InspectOptions, OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type {
@@ -14,6 +15,7 @@ import type {
   StoreEvents,
 } from "../../core/contract/lease-store.ts";
 import type { RecoveryGate } from "../../core/contract/recovery-gate.ts";
+import { TRIGGER_LOG } from "../../core/contract/markers.ts";
 import { type Finding, refuseUnsafe } from "../../core/diagnostics/finding.ts";
 import { Successors } from "../../core/lease/successors.ts";
 import { instant } from "../../runtime/clock.ts";
@@ -64,7 +66,7 @@ export class RedisStore implements LeaseStore {
   /** @internal */
   constructor(options: RedisStoreOptions) {
     this.#options = options;
-    this.traits = {
+    const traits: Traits = {
       engine: "redis",
       fair: true,
       shared: true,
@@ -80,6 +82,7 @@ export class RedisStore implements LeaseStore {
       survivesFailover: options.minReplicas > 0,
       survivesClockJump: false,
     };
+    this.traits = withTriggerPoll(traits, options.triggerPollMs);
   }
 
   async open(events: StoreEvents, options?: OpenOptions): Promise<void> {
@@ -302,6 +305,9 @@ export class RedisStore implements LeaseStore {
       recovery?.gateOf("").invalidate();
       server = await check();
     }
+    // Upstash bills each command.
+    if (server.masters.some(({ info }) => info.has("upstash_version")))
+      this.traits = withTriggerPoll(this.traits, this.#options.triggerPollMs ?? 0);
     const refusal = await protection.open(server.masters);
     if (wakeups.obstacle === "missing" && this.#options.minReplicas > 0) await redis.serverCommand(["wait", "0", "1"]);
     if (wakeups.obstacle !== undefined) {
@@ -387,7 +393,9 @@ export class RedisStore implements LeaseStore {
 
   #inspect(names: readonly string[], detail: "q" | "h" | "n"): Promise<unknown[]> {
     const { wakeups } = this.#open;
-    return this.#run("inspect", [wakeups.channel, detail], names);
+    // The poll for triggers must cost one command. It deletes that one key itself when its time has passed.
+    const skipsCleanup = names.length === 1 && names[0] === TRIGGER_LOG;
+    return this.#run("inspect", [wakeups.channel, detail], names, { skipsCleanup });
   }
 
   /** Runs after the earlier calls on the names. Rejects if the script fails for any of the names. */

@@ -3,6 +3,7 @@
  * `LocalQueue`; the first of them competes with other processes. See docs/engines/redlock.md.
  */
 import type { AcceptedRisks } from "../../config/accept.ts";
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { unlessAborted } from "../../runtime/abort.ts";
 import { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
@@ -50,7 +51,7 @@ const CLOSE_TIMEOUT_MS = 2_000;
 const MAX_ANNOUNCEMENT_MS = 10_000;
 
 export class RedlockEngine implements Engine {
-  readonly traits: Traits = REDLOCK_TRAITS;
+  readonly traits: Traits;
   readonly clock: Clock;
   readonly maxTtlMs: number;
   readonly markers: Markers = new RedlockMarkers(() => this.#open().group);
@@ -71,6 +72,7 @@ export class RedlockEngine implements Engine {
 
   /** `servers` is called by each `open`. */
   constructor(settings: Settings, clock: Clock, servers: () => Promise<readonly Server[]>) {
+    this.traits = withTriggerPoll(REDLOCK_TRAITS, settings.triggerPollMs);
     this.#settings = settings;
     this.clock = clock;
     this.maxTtlMs = settings.maxTtlMs;

@@ -4,6 +4,7 @@
  * node is deleted, or the session ends.
  */
 import type { AcceptedRisks } from "../../config/accept.ts";
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
@@ -45,7 +46,7 @@ export class ZooKeeperEngine implements Engine {
   constructor(settings: SessionSettings) {
     const { clock, fair } = settings;
     this.clock = clock;
-    this.traits = traitsOf(fair);
+    this.traits = withTriggerPoll(traitsOf(fair), settings.triggerPollMs);
     this.#settings = settings;
     this.#alarms = new Alarms(clock);
     this.#sessions = new Sessions(settings, this.#alarms);

@@ -2,6 +2,7 @@
  * The engine as a lock manager uses it: opened on first use if necessary, and called outside the caller's async
  * context.
  */
+import { withTriggerPoll } from "../../../config/trigger-poll.ts";
 import type { Clock } from "../../../runtime/clock.ts";
 import { detached } from "../../../runtime/context.ts";
 import { ClosedError } from "../../../runtime/errors.ts";
@@ -25,6 +26,7 @@ export class ManagedEngine implements Engine {
   /** @internal */
   onStartup: OpenOptions["onStartup"];
   readonly #engine: Engine;
+  readonly #triggerPollMs: number | undefined;
   readonly #deferred = new Set<DeferredCall>();
   #state: "unopened" | "opening" | "open" | "abandoned" = "unopened";
   /** The latest attempt to open. */
@@ -32,7 +34,8 @@ export class ManagedEngine implements Engine {
   #isShuttingDown = false;
   #traits: { readonly given: object; readonly copy: Traits } | undefined;
 
-  constructor(engine: Engine) {
+  constructor(engine: Engine, triggerPollMs?: number) {
+    this.#triggerPollMs = triggerPollMs;
     this.#engine = engine;
     this.clock = engine.clock;
     this.renewsItself = engine.renewsItself;
@@ -44,7 +47,10 @@ export class ManagedEngine implements Engine {
    */
   get traits(): Traits {
     const given = this.#engine.traits;
-    if (this.#traits?.given !== given) this.#traits = { given, copy: { ...given, weights: given.weights ?? false } };
+    if (this.#traits?.given !== given) {
+      const copy = { ...given, weights: given.weights ?? false };
+      this.#traits = { given, copy: withTriggerPoll(copy, this.#triggerPollMs) };
+    }
     return this.#traits.copy;
   }
 

@@ -1,0 +1,79 @@
+/** Local servers that imitate what hosted services report. Each test names the source of its behavior. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { eventually } from "../../engine-kit/expect.ts";
+import { startPostgres } from "../../servers/postgres.ts";
+import { TRIGGER_LOG } from "../../src/core/contract/markers.ts";
+import { connect, describeJob, diagnose, scheduleJob, triggerJob } from "../../src/index.ts";
+import { ManualClock } from "../../src/testing/manual-clock.ts";
+import { VOLATILE } from "../engines/redis/eviction-stage.ts";
+import { startRelay } from "../engines/redis/relay.ts";
+import { oneNodeCluster, server, storeOn } from "../engines/redis/stage.ts";
+
+/** Schedules a job on a lazy manager, which learns of its service only afterwards, and triggers it. */
+async function trigger(url, name) {
+  const locks = await connect(url, { lazy: true });
+  const ran = Promise.withResolvers();
+  const schedule = scheduleJob(locks, name, { cron: "0 3 29 2 *", timeZone: "UTC" }, () => ran.resolve());
+  try {
+    await eventually(30_000, "the schedule", async () => (await describeJob(locks, name)) !== null);
+    await triggerJob(locks, name);
+    await ran.promise;
+  } finally {
+    await locks.close();
+    await schedule;
+  }
+}
+
+async function assertPollsOnlyOnRequest(url) {
+  await assert.rejects(trigger(url, "default"), { code: "CONFIG", message: /triggerPollMs is 0/ });
+  await trigger(`${url}?triggerPollMs=50`, "polled");
+}
+
+// neon.com/docs/reference/compatibility lists fsync as off, and neon.com/docs/introduction/compute-lifecycle says that
+// a compute is suspended after five minutes without a query.
+test("Neon is durable without fsync, and is not polled", async (t) => {
+  const postgres = await startPostgres();
+  t.after(() => postgres.stop());
+  for (const setting of ["fsync", "full_page_writes"]) await postgres.query(`ALTER SYSTEM SET ${setting} = off`);
+  await postgres.query("SELECT pg_reload_conf()");
+  const verdict = async () => (await diagnose(postgres.url)).find(({ subject }) => subject === "persistence").verdict;
+  await eventually(30_000, "the settings", async () => (await verdict()) === "unsafe");
+  await postgres.query("ALTER ROLE ALL SET neon.timeline_id = 'de200bd42b49cc1814412c7e592dd6e9'");
+  assert.equal(await verdict(), "good");
+  const { mock } = t.mock.method(process, "emitWarning");
+  await assertPollsOnlyOnRequest(postgres.url);
+  assert.equal(mock.callCount(), 0);
+});
+
+// Upstash's INFO has the field upstash_version, and upstash/docs, redis/overall/billing.mdx, prices each command.
+test("Upstash is not polled", async (t) => {
+  const relay = await startRelay(t, (await server(t)).port);
+  relay.editReply = (data) => {
+    const at = data.indexOf("redis_git_dirty:");
+    if (at >= 0) data.write("upstash_version:", at);
+  };
+  await assertPollsOnlyOnRequest(relay.url);
+});
+
+// Many services default to volatile-lru, such as cloud.google.com/memorystore/docs/valkey/supported-instance-configurations.
+for (const [name, start] of Object.entries({
+  "one server": (t) => server(t, VOLATILE),
+  "a sharded server": (t) => oneNodeCluster(t, VOLATILE.settings),
+})) {
+  test(`under volatile-lru, a poll is one command when a sweep is due: ${name}`, async (t) => {
+    const relay = await startRelay(t, (await start(t)).port);
+    const clock = new ManualClock();
+    const store = await storeOn(t, relay.url, { clock, recoveryMs: 0 });
+    const commandsFor = async (lockName) => {
+      relay.sent = "";
+      await store.inspect(lockName);
+      await store.inspect(TRIGGER_LOG);
+      return relay.sent.match(/\r\n(evalsha|eval|info)\r\n/gi).length;
+    };
+    await commandsFor(TRIGGER_LOG);
+    await clock.advance(6_000);
+    assert.equal(await commandsFor(TRIGGER_LOG), 2);
+    assert.ok((await commandsFor("other")) > 2);
+  });
+}
