@@ -56,6 +56,44 @@ test("Upstash is not polled", async (t) => {
   await assertPollsOnlyOnRequest(relay.url);
 });
 
+async function assertNoPausePromised(url, cause) {
+  const findings = await diagnose(url);
+  const { verdict, found, advice } = findings.find(({ subject }) => subject === "recovery");
+  assert.deepEqual([verdict, advice], ["unknown", "use fencing tokens (docs/guide/fencing.md)"]);
+  assert.match(found, cause);
+  assert.doesNotMatch(JSON.stringify(findings), /grants pause for|the pause prevents/);
+}
+
+/** Makes a Cluster client reach the node only through the relay. */
+async function clusterBehindRelay(t) {
+  const node = await oneNodeCluster(t);
+  const relay = await startRelay(t, node.port);
+  await node.command("CONFIG", "SET", "cluster-announce-port", new URL(relay.url).port);
+  return Object.assign(relay, { url: relay.url.replace("redis:", "redis+cluster:") });
+}
+
+// A transcript in ksmin23/my-aws-cdk-examples, elasticache-serverless/serverless-redis-cluster/README.md, has run_id:0.
+test("doctor promises no pause on ElastiCache Serverless", async (t) => {
+  const relay = await clusterBehindRelay(t);
+  relay.editReply = (data) => {
+    const at = data.indexOf("run_id:");
+    if (at >= 0) data.write(`run_id:0\r\n#${"-".repeat(36)}`, at);
+  };
+  await assertNoPausePromised(relay.url, /not guarded.*no run_id/);
+});
+
+// redis.io/docs/latest/commands/info: Redis Cloud and Redis Enterprise do not support INFO in scripts.
+test("doctor promises no pause on Redis Cloud, although the client can read a run_id", async (t) => {
+  const [single, cluster] = [await startRelay(t, (await server(t)).port), await clusterBehindRelay(t)];
+  for (const relay of [single, cluster]) {
+    relay.editCommand = (data) => {
+      for (let at; (at = data.indexOf("'INFO'")) >= 0;) data.write("'NONE'", at);
+    };
+  }
+  await assertNoPausePromised(single.url, /not guarded.*denies INFO to scripts/);
+  await assertNoPausePromised(cluster.url, /not guarded.*proxy/);
+});
+
 // Many services default to volatile-lru, such as cloud.google.com/memorystore/docs/valkey/supported-instance-configurations.
 for (const [name, start] of Object.entries({
   "one server": (t) => server(t, VOLATILE),

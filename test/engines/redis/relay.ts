@@ -18,6 +18,8 @@ export async function startRelay(t, port) {
     targetAfterReset: undefined,
     /** May change each chunk from the server in place. */
     editReply: (_data) => {},
+    /** The same for each chunk from a client. */
+    editCommand: (_data) => {},
     /** Holds back all traffic of the connections whose commands so far match. */
     silence(pattern = /^/) {
       for (const pair of pairs) if (pattern.test(pair.sent)) pair.held ??= [];
@@ -49,6 +51,7 @@ export async function startRelay(t, port) {
     relay.accepted++;
     far.on("data", (data) => relay.editReply(data));
     near.on("data", (data) => {
+      relay.editCommand(data);
       const command = missesScript ? /evalsha\r\n\$40\r\n/i.exec(data.toString("latin1")) : null;
       if (command !== null) data.write("0".repeat(40), command.index + command[0].length);
       missesScript &&= command === null;

@@ -14,7 +14,7 @@ import type { ServerCheck } from "../server-check.ts";
 import type { Wakeups } from "../wakeups.ts";
 
 const READ_IDENTITY = createScript(readFileSync(new URL("./read-identity.lua", import.meta.url), "utf8"));
-const HIDDEN_IDENTITY = { found: "Holdfast cannot read the server's run_id", advice: "grant +info" };
+const FENCE = "use fencing tokens (docs/guide/fencing.md)";
 
 export interface RedisGuard extends Guard {
   /** The marker's key, if the ACL denies it. */
@@ -36,20 +36,32 @@ export async function readGuard(
   const reply = await redis.run(READ_IDENTITY, [key], []).catch((error: Error) => {
     if (replyCode(error) === undefined) throw error;
     if (replyCode(error) === "NOPERM" && /\bkeys?\b/.test(error.message)) deniedKey = key;
-    return [0, 0];
+    return [];
   });
   const [hasRunId, canCount] = (reply as unknown[]).map(Number);
-  const isIdentified = redis.cluster ? masters.every(({ info }) => runIdOf(info) !== undefined) : hasRunId === 1;
   return {
     recoveryMs,
     events: "a restart or a failover",
-    obstacle: isIdentified ? undefined : HIDDEN_IDENTITY,
+    obstacle: obstacleOf(masters, redis.cluster, hasRunId),
     deniedKey,
     isCluster: redis.cluster,
     isSharded,
     coversAllShards: redis.cluster || !isSharded,
     canCountSubscribers: canCount === 1,
   };
+}
+
+/** `hasRunId` is what a script sees: 1, 0, or undefined if the script was refused. */
+function obstacleOf(masters: ServerCheck["masters"], isCluster: boolean, hasRunId?: number): Guard["obstacle"] {
+  if (!isCluster && hasRunId === 1) return undefined;
+  if (masters.some(({ info }) => !info.has("redis_version")))
+    return { found: "INFO is unavailable", advice: `grant +info if the account lacks it; otherwise ${FENCE}` };
+  if (masters.some(({ info }) => runIdOf(info) === undefined))
+    return { found: "the server reports no run_id that identifies it", advice: FENCE };
+  if (!isCluster) return { found: "the server denies INFO to scripts, as Redis Cloud does", advice: FENCE };
+  // In a Cluster the client reads INFO, so there is a pause, but only if this run_id changes.
+  if (hasRunId === 0) return { found: "scripts cannot read the run_id, which may be that of a proxy", advice: FENCE };
+  return undefined;
 }
 
 /** `unguarded` are the findings on persistence and replication as they would be without the pause. */
