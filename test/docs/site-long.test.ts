@@ -113,7 +113,7 @@ test("search finds topics, libraries, options and warnings among its first five 
   for (const [query, target] of [
     ["graceful shutdown", "service.html#graceful-shutdown"],
     ["Prisma", "transfers.html#prisma"],
-    ["ttlMs", "options.html#"],
+    ["ttlMs", "lost-lock.html#choosing-a-lease"],
     ["HOLDFAST_LEASE_CLEANUP", "troubleshooting.html#holdfast_lease_cleanup"],
   ]) {
     await page.getByRole("button", { name: "Search" }).click();
@@ -186,6 +186,62 @@ test("a search for a common first word finds the page on that topic first", asyn
   for (const query of Object.keys(expected))
     found[query] = (await firstResult(page, query)).replace(`${BASE}docs/`, "").replace(/(\.html)?#.*/, "");
   assert.deepEqual(found, expected);
+});
+
+const sectionOf = (href) => href.replace(`${BASE}docs/`, "").replace(".html", "");
+
+test("a search for an option finds the section that explains it first", async (t) => {
+  const page = await open(t, PHONE, "");
+  const expected = {
+    accept: "production#accepting-a-risk",
+    catchUpMs: "guide/scheduled-jobs#deploys",
+    finishMs: "guide/service#graceful-shutdown",
+    graceMs: "guide/lost-lock#stopping-the-work",
+    ifAvailable: "guide/everyday-use#try-without-waiting-trylock",
+    kubeConfig: "engines/kubernetes#kubeconfig-files",
+    lazy: "guide/service#startup",
+    legacyKeys: "migrate/redlock#rollout",
+    maxBlockedMs: "guide/blocked-event-loop#renew-in-a-worker-thread",
+    maxHoldMs: "guide/everyday-use#wait-with-a-timeout",
+    minHoldMs: "guide/lock-types#rate-limiting",
+    minReplicas: "engines/redis#surviving-a-failover",
+    onDeadlock: "guide/inspecting#deadlock-detection",
+    onError: "guide/scheduled-jobs#finding-an-error",
+    onWarning: "details/scheduled-jobs#warnings",
+    permits: "guide/lock-types#semaphore",
+    recoveryMs: "guarantees#data-loss",
+    replicaCount: "engines/mysql#checking-a-deployment",
+    retryFailed: "guide/scheduled-jobs#retries",
+    retryfailed: "guide/scheduled-jobs#retries",
+    runKey: "guide/crontab#fixed-windows-and-run-keys",
+    stallTimeoutMs: "guide/transactions#stall-recovery",
+    storeWaitMs: "details/outages#limiting-the-wait-for-the-store",
+    timeZone: "guide/scheduled-jobs#scheduled-jobs",
+    ttlMs: "guide/lost-lock#choosing-a-lease",
+    waitingConnections: "engines/mysql#configuration",
+    waitMs: "guide/everyday-use#wait-with-a-timeout",
+    weight: "guide/lock-types#weights",
+  };
+  const found = {};
+  for (const query of Object.keys(expected)) found[query] = sectionOf(await firstResult(page, query));
+  assert.deepEqual(found, expected);
+});
+
+test("a search for an option of an engine finds a page with its table first", async (t) => {
+  const page = await open(t, PHONE, "");
+  const rows = globSync(["docs/engines/*.md", "docs/sql.md"], { cwd: ROOT }).flatMap((path) =>
+    Array.from(read(path).matchAll(/^\| `([a-z]+[A-Z]\w*)`.*\|.*\|.*\|$/gm), ([, option]) => ({ path, option })),
+  );
+  const tables = Map.groupBy(rows, ({ option }) => option);
+  assert.ok(tables.has("commandTimeoutMs") && tables.has("restartGuard"));
+  // The previous test has these.
+  for (const option of ["recoveryMs", "ttlMs"]) tables.delete(option);
+  const wrong = [];
+  for (const [option, places] of tables) {
+    const first = sectionOf(await firstResult(page, option));
+    if (!places.some(({ path }) => path === `docs/${first.replace(/#.*/, "")}.md`)) wrong.push(`${option}: ${first}`);
+  }
+  assert.deepEqual(wrong, []);
 });
 
 test("on a phone, the menu navigates", async (t) => {
