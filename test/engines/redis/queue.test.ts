@@ -33,6 +33,7 @@ before(async () => {
         connect: () => fromUrl(server.url, OPTIONS),
         prefix: "holdfast:",
         rememberMs: 3_600_000,
+        recoveryMs: 0,
         minReplicas: 0,
         replicaTimeoutMs: 1_000,
       });

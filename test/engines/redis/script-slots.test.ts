@@ -1,6 +1,7 @@
 /**
  * Every Lua script that can reach a Cluster uses keys of one slot. Redis checks only the declared keys, so this runs
- * the scripts and reads their commands from MONITOR. A new script fails the test until the workload runs it.
+ * the scripts and reads their commands from MONITOR. A new script fails the test until the workload runs it. The one
+ * exception is a read of the master's local marker, whose failure request.lua ignores.
  */
 import assert from "node:assert/strict";
 import { globSync, readFileSync } from "node:fs";
@@ -21,7 +22,9 @@ const SOURCE = join(import.meta.dirname, "../../../src");
  * The test requires that none of these is sent to a Cluster. The stored keys of the Redlock engine span slots, the
  * doctor reads the replication ID only behind an address that appears to be one server, and a Cluster has no roll call.
  */
-const NEVER_IN_A_CLUSTER = /^engines.redlock.|redlock-compat.scripts.(un)?reserve|replication-id|recovery.restore/;
+const NEVER_IN_A_CLUSTER =
+  /^engines.redlock.|redlock-compat.scripts.(un)?reserve|replication-id|recovery.(restore|marker)/;
+const READS_MARKER = /^MGET holdfast:recovery-marker:\w+:\{\d+\}$/;
 
 async function useEngine(t, node) {
   const url = node.url.replace("redis:", "redis+cluster:");
@@ -65,7 +68,9 @@ test("each script uses the keys of one slot", async (t) => {
 
   const runs = calls.filter(([[name]]) => /^eval/i.test(name));
   for (const [[, , count, ...rest], ...commands] of runs) {
-    const used = commands.map((words) => nodes[0].command("COMMAND", "GETKEYS", ...words).catch(() => []));
+    const used = commands
+      .filter((words) => !READS_MARKER.test(words.join(" ")))
+      .map((words) => nodes[0].command("COMMAND", "GETKEYS", ...words).catch(() => []));
     const keys = [...rest.slice(0, Number(count)), ...(await Promise.all(used)).flat()];
     assert.ok(new Set(keys.map(hashSlot)).size <= 1, keys.join());
   }
