@@ -37,18 +37,15 @@ export function membershipOf(servers: readonly NodeView[], { quorum }: Settings)
   const isAbandoned = ({ members }: MemberList): boolean =>
     members.length === servers.length &&
     members.filter(({ id }) => voters.some(({ record }) => record.id === id)).length >= quorum;
-  const foreign: Membership["foreign"][number][] = [];
   const views = servers.map((view, node) => {
     const list = otherLists[node];
     if (list === undefined) return view;
     if (isAbandoned(list)) return { ...view, record: { ...view.record, members: "", key: "" } };
-    const message =
-      `${view.address} belongs to a different Redlock deployment. Correct the node list or, ` +
-      "if that deployment is no longer used, delete the key holdfast:redlock:node on the server";
-    // Lists that share a majority of their addresses are the same deployment before and after it lost its data.
-    const shared = list.members.filter(({ address }) => newest?.members.some((each) => each.address === address));
-    foreign.push({ tolerable: shared.length >= quorum, message });
     return { ...view, connected: false };
+  });
+  const foreign = servers.flatMap((view, node) => {
+    const list = otherLists[node];
+    return list === undefined || isAbandoned(list) ? [] : [foreignProblem(view, list, newest, quorum)];
   });
   const isMixed = otherLists.some((list) => list !== undefined);
   return { newest, views: withListedAddresses(views, newest), isMixed, foreign };
@@ -94,6 +91,20 @@ export function disagreement(views: readonly NodeView[], newest: MemberList, set
   const voter = views.find((view) => isVoter(view, newest) && view.record.maxTtlMs !== maxTtlMs);
   if (voter === undefined) return undefined;
   return `this deployment has a maxTtlMs of ${voter.record.maxTtlMs}, but this client has ${maxTtlMs}. All clients must use the same value`;
+}
+
+function foreignProblem(
+  view: NodeView,
+  list: MemberList,
+  newest: MemberList | undefined,
+  quorum: number,
+): Omit<MembershipProblem, "preventsQuorum"> {
+  const message =
+    `${view.address} belongs to a different Redlock deployment. Correct the node list or, ` +
+    "if that deployment is no longer used, delete the key holdfast:redlock:node on the server";
+  // Lists that share a majority of their addresses are the same deployment before and after it lost its data.
+  const shared = list.members.filter(({ address }) => newest?.members.some((each) => each.address === address));
+  return { tolerable: shared.length >= quorum, message };
 }
 
 function strangerProblem(view: NodeView, newest: MemberList): Omit<MembershipProblem, "preventsQuorum"> {
