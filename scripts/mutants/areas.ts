@@ -44,7 +44,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
     ],
   },
   manager: {
-    sources: ["core/locks/manager/*.ts", "core/locks/wait-limits.ts"],
+    sources: ["core/locks/manager/*.ts", "core/outage/*.ts"],
     tests: [
       "core/{arguments,close,lazy,store-wait,timeout-error,waiting}",
       "simulation/outages",

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { timeoutError } from "../../src/core/locks/manager/timeout-error.ts";
+import { timeoutError } from "../../src/core/outage/timeout-error.ts";
 import { memory } from "../../src/engines/memory/index.ts";
 import { connect, singleFlight } from "../../src/index.ts";
 import { NOT_ANSWERED } from "../../src/runtime/errors.ts";

@@ -89,7 +89,7 @@ const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   cli: [
     ...CONTRACT,
     "core/outage",
-    "core/locks/wait-limits.ts",
+    "core/outage/wait-limits.ts",
     "index",
     "jobs",
     "engines",

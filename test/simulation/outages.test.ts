@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ReleaseRetries } from "../../src/core/lease/release-retries.ts";
-import { Stopwatch } from "../../src/core/locks/manager/stopwatch.ts";
+import { Stopwatch } from "../../src/core/outage/stopwatch.ts";
 import { systemClock } from "../../src/runtime/clock.ts";
 import { outageCases } from "./outage-cases.ts";
 import { playOutages } from "./outage-property.ts";

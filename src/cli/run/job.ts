@@ -3,7 +3,7 @@ import type { CronJobOptions, JobCallback, JobOptions, JobResult, JobWarning } f
 import { describeFailure, describePeriod, JOB_WARNINGS } from "../../jobs/checks/job-warnings.ts";
 import { attemptJob, defaultOutageMs } from "../../jobs/run/scheduled-jobs.ts";
 import { findJob } from "../../jobs/wrappers.ts";
-import { SHORT_STORE_WAIT_MS } from "../../core/locks/wait-limits.ts";
+import { SHORT_STORE_WAIT_MS } from "../../core/outage/wait-limits.ts";
 import { isoTime } from "../../jobs/calendar/time-zone.ts";
 import type { LockManager } from "../../index.ts";
 import type { Arguments } from "../arguments.ts";

@@ -8,9 +8,9 @@ import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 import { nameProblem } from "../contract/name.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { withLabel } from "./codec.ts";
-import { MIN_STORE_WAIT_MS } from "./manager/store-wait.ts";
-import type { WatchedObstacle } from "./manager/watched-obstacle.ts";
-import { defaultStoreWaitMs, SHORT_STORE_WAIT_MS, type WaitLimits } from "./wait-limits.ts";
+import { MIN_STORE_WAIT_MS } from "../outage/wait.ts";
+import type { WatchedObstacle } from "../outage/call-progress.ts";
+import { defaultStoreWaitMs, SHORT_STORE_WAIT_MS, type WaitLimits } from "../outage/wait-limits.ts";
 
 export interface LeaseOptions {
   /**

@@ -1,6 +1,6 @@
 /** Completes the result of a call that did not run, and warns of its causes unless the job is paused. */
 import type { ResolvedRequest } from "../../core/locks/options.ts";
-import { withLimits } from "../../core/locks/wait-limits.ts";
+import { withLimits } from "../../core/outage/wait-limits.ts";
 import type { JobDone, JobFailed, JobPaused, JobRunning } from "../job.ts";
 import { outcomeOfClaim } from "../records/claim-outcome.ts";
 import type { JobState } from "../records/job-records.ts";

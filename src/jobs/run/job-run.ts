@@ -8,7 +8,7 @@ import { labelled } from "../../core/locks/codec.ts";
 import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
 import { closedInstead } from "../../core/locks/holds/hold.ts";
 import type { ResolvedRequest } from "../../core/locks/options.ts";
-import { withLimits } from "../../core/locks/wait-limits.ts";
+import { withLimits } from "../../core/outage/wait-limits.ts";
 import { retry, type RetryPolicy } from "../../core/outage/retry.ts";
 import { EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
 import type { JobDone, JobResult, JobStatus } from "../job.ts";

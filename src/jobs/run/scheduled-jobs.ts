@@ -5,7 +5,7 @@ import { warnOnce } from "../../runtime/warning.ts";
 import { READ_BYTES } from "../../core/locks/manager/backlog.ts";
 import { checkName, checkObject, flag, IS_SCHEDULED, type ResolvedRequest } from "../../core/locks/options.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
-import { defaultStoreWaitMs, type WaitLimits, withLimits } from "../../core/locks/wait-limits.ts";
+import { defaultStoreWaitMs, type WaitLimits, withLimits } from "../../core/outage/wait-limits.ts";
 import { bookkeepingRequest } from "../records/bookkeeping-request.ts";
 import { markersOf } from "../records/hold-markers.ts";
 import type {

@@ -16,7 +16,7 @@ import { refresh } from "./freshness.ts";
 import { textOf } from "./hand-over.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
 import type { Lifecycle } from "../manager/lifecycle.ts";
-import type { ShardContact } from "../manager/store-contact.ts";
+import type { ShardContact } from "../../outage/contact.ts";
 import { checkHandOver, checkRenewal, checkTtl, type RenewOptions, type ResolvedRequest } from "../options.ts";
 
 /** An alarm that fires this late indicates a blocked event loop. */

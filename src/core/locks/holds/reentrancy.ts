@@ -9,7 +9,7 @@ import type { HeldLock } from "./held-lock.ts";
 import type { LockScope } from "./nesting.ts";
 import type { Requests } from "../manager/requests.ts";
 import type { ResolvedRequest } from "../options.ts";
-import { withLimits } from "../wait-limits.ts";
+import { withLimits } from "../../outage/wait-limits.ts";
 
 /**
  * Runs `run` inside the hold of `scope`, after the earlier branches. The hold is released when the

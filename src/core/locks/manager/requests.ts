@@ -32,13 +32,13 @@ import {
   type ResolvedRequest,
   type StepOptions,
 } from "../options.ts";
-import { type WaitLimits, withLimits } from "../wait-limits.ts";
+import { type WaitLimits, withLimits } from "../../outage/wait-limits.ts";
 import { Reads } from "./reads.ts";
-import { Stopwatch } from "./stopwatch.ts";
-import { StoreContacts } from "./store-contact.ts";
-import { expiredStoreWaitMs, MIN_STORE_WAIT_MS, type Timing, WaitWatch } from "./store-wait.ts";
-import { timeoutError } from "./timeout-error.ts";
-import { WatchedObstacle } from "./watched-obstacle.ts";
+import { Stopwatch } from "../../outage/stopwatch.ts";
+import { StoreContacts } from "../../outage/contact.ts";
+import { expiredStoreWaitMs, MIN_STORE_WAIT_MS, type Timing, WaitWatch } from "../../outage/wait.ts";
+import { timeoutError } from "../../outage/timeout-error.ts";
+import { WatchedObstacle } from "../../outage/call-progress.ts";
 
 /**
  * The key of an observer in the options of a call. It includes the version, because internals change between versions.

@@ -23,7 +23,7 @@ import {
   type ResolvedRequest,
 } from "../options.ts";
 import type { Requests } from "../manager/requests.ts";
-import { defaultStoreWaitMs, withLimits } from "../wait-limits.ts";
+import { defaultStoreWaitMs, withLimits } from "../../outage/wait-limits.ts";
 
 export interface CampaignOptions {
   /** Withdraws the candidate. Ignored after the election. */

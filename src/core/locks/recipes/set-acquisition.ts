@@ -14,7 +14,7 @@ import { closedInstead, type Hold } from "../holds/hold.ts";
 import type { ResolvedRequest } from "../options.ts";
 import type { Requests } from "../manager/requests.ts";
 import { type BatchMember, describeBatch, isOnlyProvisional, MAX_BATCH_NAMES } from "./set-batches.ts";
-import { withLimits } from "../wait-limits.ts";
+import { withLimits } from "../../outage/wait-limits.ts";
 
 /** After this many batches have met a busy name, the rest is acquired one by one, which keeps the total work linear. */
 const MAX_CONFLICTS = 2;

@@ -18,7 +18,7 @@ import {
   LEASE_OPTIONS,
   type LeaseOptions,
 } from "../options.ts";
-import { expiredStoreWaitMs, LAST_PROBE_MS } from "../manager/store-wait.ts";
+import { expiredStoreWaitMs, LAST_PROBE_MS } from "../../outage/wait.ts";
 import { checkRequester, type LockRequester } from "./wait-until-free.ts";
 
 export interface SingleFlightOptions<T> extends LeaseOptions {

@@ -2,10 +2,10 @@
  * The `Obstacle` of one call, from whose changes the manager learns when the store responds. internals/design/core.md has
  * a diagram of that flow.
  */
-import { type DeadlockMember, NOT_ANSWERED } from "../../../runtime/errors.ts";
-import type { Client, Obstacle } from "../../contract/engine.ts";
-import { failureOf, noteUnanswered } from "../../contract/obstacle.ts";
-import { MAX_RESPONSE_MS, type ShardContact, type StoreContacts } from "./store-contact.ts";
+import { type DeadlockMember, NOT_ANSWERED } from "../../runtime/errors.ts";
+import type { Client, Obstacle } from "../contract/engine.ts";
+import { failureOf, noteUnanswered } from "../contract/obstacle.ts";
+import { MAX_RESPONSE_MS, type ShardContact, type StoreContacts } from "./contact.ts";
 import type { TimeoutFacts } from "./timeout-error.ts";
 
 /** Its public fields are copied to the lock thread, so they must be plain data. */

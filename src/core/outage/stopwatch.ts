@@ -1,6 +1,6 @@
 /** Measures the time for which the event loop has run. A blocked client cannot hear the store, however fast that is. */
-import type { Alarm, Alarms } from "../../../runtime/alarms.ts";
-import type { Clock } from "../../../runtime/clock.ts";
+import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
 
 /** Up to this much of each block goes unnoticed. */
 const TICK_MS = 125;

@@ -1,6 +1,6 @@
 /** Whether the store responds to a lock manager. An outage belongs to the connection, and outlasts any one request. */
-import { isRetryable } from "../../../runtime/temporary-condition.ts";
-import type { Engine } from "../../contract/engine.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
+import type { Engine } from "../contract/engine.ts";
 import type { Stopwatch } from "./stopwatch.ts";
 
 /** A healthy store can take this long to respond, so a shorter silence is no evidence of an outage. */

@@ -1,11 +1,11 @@
 /** Enforces `waitMs` and `storeWaitMs`. The request retries without a limit of its own, until this ends it. */
-import type { Alarm, Alarms } from "../../../runtime/alarms.ts";
-import type { Clock } from "../../../runtime/clock.ts";
-import { EngineUnavailableError, NOT_ANSWERED } from "../../../runtime/errors.ts";
-import type { WaitLimits } from "../wait-limits.ts";
+import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import type { WaitLimits } from "./wait-limits.ts";
 import type { Stopwatch } from "./stopwatch.ts";
-import { MAX_RESPONSE_MS } from "./store-contact.ts";
-import type { WatchedObstacle } from "./watched-obstacle.ts";
+import { MAX_RESPONSE_MS } from "./contact.ts";
+import type { WatchedObstacle } from "./call-progress.ts";
 
 /** The shortest `storeWaitMs`, and the shortest interval between probes. */
 export const MIN_STORE_WAIT_MS = 250;

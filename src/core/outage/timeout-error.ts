@@ -1,7 +1,7 @@
 /** Chooses the error of a wait that has timed out. */
-import { type DeadlockMember, EngineUnavailableError, LockTimeoutError } from "../../../runtime/errors.ts";
-import type { Obstacle } from "../../contract/engine.ts";
-import { labelled } from "../codec.ts";
+import { type DeadlockMember, EngineUnavailableError, LockTimeoutError } from "../../runtime/errors.ts";
+import type { Obstacle } from "../contract/engine.ts";
+import { labelled } from "../contract/client-label.ts";
 
 export interface TimeoutFacts extends Obstacle {
   cycle?: readonly DeadlockMember[] | undefined;
