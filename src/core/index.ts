@@ -8,7 +8,6 @@ export type {
   Engine,
   Grant,
   Lease,
-  Obstacle,
   OpenOptions,
   Queue,
   QueueEntry,
@@ -16,6 +15,7 @@ export type {
   RequestSpec,
   Traits,
 } from "./contract/engine.ts";
+export type { Progress } from "./contract/progress.ts";
 export type { Finding } from "./diagnostics/finding.ts";
 export { LeaseEngine } from "./lease/lease-engine.ts";
 export type { ActiveRequest, Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "./contract/lease-store.ts";

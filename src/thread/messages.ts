@@ -1,8 +1,9 @@
 /** The protocol between the main thread and the lock thread. */
-import type { Client, InspectOptions, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { Client, InspectOptions, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import type { LossReason } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
+import type { Report } from "./forwarded-progress.ts";
 import type { PlainError } from "./plain-error.ts";
 
 /** The `workerData` of the lock thread. */
@@ -39,8 +40,8 @@ export interface Operations {
   open(): Promise<Opened>;
   /** Instead of `open`. */
   diagnose(): Promise<readonly Finding[]>;
-  /** A grant keeps the number of its request. */
-  request(request: number, spec: RequestSpec): Promise<Granted | null>;
+  /** A grant keeps the number of its request. A `Progress` cannot cross threads, so `spec` has none. */
+  request(request: number, spec: RequestSpec, timesOutAtMs: number | undefined): Promise<Granted | null>;
   takeOver(request: number, spec: RequestSpec, token: bigint): Promise<Granted | null>;
   /** Withdraws a request, or discards its grant. */
   abort(request: number): Promise<void>;
@@ -73,7 +74,7 @@ export type FromThread =
   | readonly [kind: "failure", call: number, error: PlainError]
   | readonly [kind: "lost", request: number, reason: LossReason, detail: string | undefined]
   | readonly [kind: "shortened", request: number]
-  | readonly [kind: "obstacle", request: number, obstacle: Obstacle]
+  | readonly [kind: "progress", request: number, report: Report]
   | readonly [kind: "changed", watch: number]
   | readonly [kind: "warning", unused: 0, message: string, options: Warning];
 

@@ -1,11 +1,12 @@
 /** The engine in the lock thread, as the main thread uses it. */
 import { Alarms } from "../runtime/alarms.ts";
 import { intactMs } from "../core/contract/durability.ts";
-import type { Client, Engine, Grant, InspectOptions, Obstacle, Queue, RequestSpec } from "../core/contract/engine.ts";
+import type { Client, Engine, Grant, InspectOptions, Queue, RequestSpec } from "../core/contract/engine.ts";
 import { inspectMany } from "../core/contract/inspect-many.ts";
 import type { Marker } from "../core/contract/markers.ts";
-import { ClosedError, ConfigError, NOT_ANSWERED, NotSupportedError } from "../runtime/errors.ts";
+import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
+import { ForwardedProgress } from "./forwarded-progress.ts";
 import type { FromThread, Granted, Opened, Operations } from "./messages.ts";
 import { RenewedGrant } from "./renewed-grant.ts";
 import type { Heartbeat } from "./shared-lease.ts";
@@ -76,11 +77,12 @@ export class ServedEngine implements Operations {
     throw new NotSupportedError(`the ${engine.traits.engine} engine has nothing to examine`);
   }
 
-  async request(request: number, spec: RequestSpec): Promise<Granted | null> {
+  async request(request: number, spec: RequestSpec, timesOutAtMs: number | undefined): Promise<Granted | null> {
+    const progress = new ForwardedProgress(timesOutAtMs, (report) => this.#service.send(["progress", request, report]));
     const withdrawal = new AbortController();
     this.#pending.set(request, withdrawal);
     try {
-      const grant = await this.#open.engine.request(this.#withForwarding(request, spec), withdrawal.signal);
+      const grant = await this.#open.engine.request({ ...spec, progress }, withdrawal.signal);
       return this.#keep(request, grant, false);
     } finally {
       this.#pending.delete(request);
@@ -101,24 +103,6 @@ export class ServedEngine implements Operations {
     renewed.onShortened(() => send(["shortened", request]));
     this.#grants.set(request, renewed);
     return { token: grant.token, lease: renewed.shared.buffer };
-  }
-
-  /** Returns `spec` with an obstacle that forwards its updates to the main thread. */
-  #withForwarding(request: number, spec: RequestSpec): RequestSpec {
-    if (spec.obstacle === undefined) return spec;
-    // The main thread begins with the same reason.
-    const { timesOutAtMs } = spec.obstacle;
-    const initial: Obstacle = { holder: undefined, reason: NOT_ANSWERED, isOutage: false, timesOutAtMs };
-    const obstacle = new Proxy(initial, {
-      set: (target, field, value) => {
-        // Engines assign the same values after every keep-alive, which must not cost a message.
-        const isNews = !isSame(Reflect.get(target, field), value);
-        Reflect.set(target, field, value);
-        if (isNews) this.#service.send(["obstacle", request, { ...target }]);
-        return true;
-      },
-    });
-    return { ...spec, obstacle };
   }
 
   async abort(request: number): Promise<void> {
@@ -229,8 +213,4 @@ export class ServedEngine implements Operations {
     if (this.#opened === undefined) throw new Error("the engine is not open");
     return this.#opened;
   }
-}
-
-function isSame(left: unknown, right: unknown): boolean {
-  return left === right || JSON.stringify(left) === JSON.stringify(right);
 }

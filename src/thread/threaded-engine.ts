@@ -3,11 +3,12 @@ import type { AcceptedRisks } from "../config/accept.ts";
 import { unlessAborted } from "../runtime/abort.ts";
 import { warn } from "../runtime/warning.ts";
 import { instant, systemClock, type Clock, type Timer } from "../runtime/clock.ts";
-import type { Engine, Grant, InspectOptions, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
-import { noteUnanswered } from "../core/contract/obstacle.ts";
+import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { Progress } from "../core/contract/progress.ts";
 import { ClosedError, EngineUnavailableError, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import { remainingMs } from "../core/contract/lease.ts";
+import { deliverReport } from "./forwarded-progress.ts";
 import type { Granted, Opened } from "./messages.ts";
 import { Heartbeat } from "./shared-lease.ts";
 import { type Notice, ThreadConnection } from "./thread-connection.ts";
@@ -34,8 +35,8 @@ export class ThreadedEngine implements Engine {
   readonly #heartbeat = new Heartbeat();
   /** The held grants, by request number. */
   readonly #grants = new Map<number, ThreadedGrant>();
-  /** Why each pending request is waiting, for timeout errors. */
-  readonly #obstacles = new Map<number, Obstacle>();
+  /** Where the reports on each pending request go. */
+  readonly #progresses = new Map<number, Progress>();
   readonly #watches = new Map<number, Watch>();
   #traits: Traits | undefined;
   #thread: Promise<ThreadConnection> | undefined;
@@ -105,7 +106,7 @@ export class ThreadedEngine implements Engine {
   async takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {
     const thread = await this.#running();
     const request = ++this.#lastNumber;
-    const granted = await thread.call("takeOver", request, spec, token);
+    const granted = await thread.call("takeOver", request, { ...spec, progress: undefined }, token);
     return granted === null ? null : (this.#take(thread, request, granted, spec.graceMs) ?? null);
   }
 
@@ -217,7 +218,7 @@ export class ThreadedEngine implements Engine {
     const [kind, number] = message;
     if (kind === "lost") this.#grants.get(number)?.lost(message[2], message[3]);
     else if (kind === "shortened") this.#grants.get(number)?.shortened?.();
-    else if (kind === "obstacle") Object.assign(this.#obstacles.get(number) ?? {}, message[2]);
+    else if (kind === "progress") deliverReport(this.#progresses.get(number), message[2]);
     else if (kind === "warning") process.emitWarning(message[2], message[3]);
     else this.#watches.get(number)?.changed();
   }
@@ -244,16 +245,15 @@ export class ThreadedEngine implements Engine {
         thread.call("abort", request).catch(() => {});
       };
       signal?.addEventListener("abort", onAbort, { once: true });
-      if (spec.obstacle !== undefined) {
-        if (spec.wait) noteUnanswered(spec.obstacle);
-        this.#obstacles.set(request, spec.obstacle);
-      }
+      const { progress } = spec;
+      if (spec.wait) progress?.sent();
+      if (progress !== undefined) this.#progresses.set(request, progress);
       thread
-        .call("request", request, spec)
+        .call("request", request, { ...spec, progress: undefined }, progress?.timesOutAtMs)
         .then(resolve, reject)
         .finally(() => {
           signal?.removeEventListener("abort", onAbort);
-          this.#obstacles.delete(request);
+          this.#progresses.delete(request);
         });
     });
   }

@@ -4,10 +4,10 @@ import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
 import { instant } from "../../src/runtime/clock.ts";
-import { ClosedError, EngineUnavailableError, NOT_ANSWERED } from "../../src/runtime/errors.ts";
+import { ClosedError, EngineUnavailableError } from "../../src/runtime/errors.ts";
 import { temporaryError } from "../../src/runtime/temporary-condition.ts";
 import { ManualClock } from "../../src/testing/index.ts";
-import { observe, ScriptedCalls } from "./scripted-calls.ts";
+import { observe, recordedProgress, ScriptedCalls } from "./scripted-calls.ts";
 
 const SPEC = { name: "x", mode: "exclusive", limit: 1, ttlMs: 3_000, minHoldMs: 0, wait: true, steal: false };
 const HELD = { state: "held", token: 7n, ttlMs: 3_000 };
@@ -209,8 +209,8 @@ test("a withdrawal follows the request, and that of a steal is retried beyond th
 
 for (const storeWaitMs of [undefined, 60_000]) {
   test(`a waiter retries until its lease has passed, and then ${storeWaitMs ? "until it is aborted" : "fails without storeWaitMs"}`, async () => {
-    const obstacle = {};
-    const { calls, outcome, quietFor } = await requested(PENDING, { storeWaitMs, obstacle });
+    const progress = recordedProgress();
+    const { calls, outcome, quietFor } = await requested(PENDING, { storeWaitMs, progress });
     for (const delayMs of [900, 20, 40, 80, 160, 320, 500, 500]) {
       await quietFor(delayMs);
       await calls.answer("renew", [BUSY]);
@@ -218,20 +218,20 @@ for (const storeWaitMs of [undefined, 60_000]) {
     for (const delayMs of storeWaitMs ? [480, 500, 500] : [480]) {
       await quietFor(delayMs);
       await calls.answer("renew", DOWN);
-      assert.deepEqual(obstacle, { isOutage: false, reason: "down", failure: "unavailable" });
+      assert.deepEqual(progress.reports.at(-1), ["failed", DOWN]);
     }
     assert.equal(outcome.error, storeWaitMs ? undefined : DOWN);
   });
 }
 
-test("a response replaces the explanation for a timeout", async () => {
-  const obstacle = { isOutage: true };
-  const { calls, events, adding } = await requested(undefined, { obstacle });
-  assert.equal(obstacle.reason, NOT_ANSWERED);
+test("each response is reported, with the holder that was last named", async () => {
+  const progress = recordedProgress();
+  const { calls, events, adding } = await requested(undefined, { progress });
+  assert.deepEqual(progress.reports, [["sent"]]);
   await adding.answer({ ...PENDING, holder: "rival" });
   events.checkAll();
   await calls.answer("renew", [PENDING]);
-  assert.deepEqual(obstacle, { isOutage: false, reason: undefined, failure: undefined, holder: "rival" });
+  assert.deepEqual(progress.reports, [["sent"], ["queued", "rival"], ["queued", "rival"]]);
 });
 
 for (const [what, answer, reason, message, cleanup] of [
@@ -414,23 +414,17 @@ test("a store in this process keeps the trust in its wake-ups, however late it a
 });
 
 test("the store sees each state of a request, and a second wake-up can complete a confirmation", async () => {
-  const obstacle = {};
-  const { clock, calls, events, adding, id, outcome } = await requested(undefined, { ttlMs: 30_000, obstacle });
+  const progress = recordedProgress();
+  const { clock, calls, events, adding, id, outcome } = await requested(undefined, { ttlMs: 30_000, progress });
   const request = events.active.get(id);
   assert.equal(request.state, "adding");
   await adding.answer(HELD);
-  assert.deepEqual(
-    [request.state, obstacle],
-    ["confirming", { reason: NOT_ANSWERED, failure: undefined, isOutage: false }],
-  );
+  assert.deepEqual([request.state, progress.reports], ["confirming", [["sent"]]]);
   events.granted(id, 7n, { from: instant(clock), ttlMs: 30_000 });
   await calls.answer("renew", DOWN);
   await clock.advance(60_000);
   await calls.expect();
-  assert.deepEqual(
-    [request.state, outcome.value.token, obstacle],
-    ["ended", 7n, { reason: NOT_ANSWERED, failure: undefined, isOutage: false }],
-  );
+  assert.deepEqual([request.state, outcome.value.token, progress.reports], ["ended", 7n, [["sent"]]]);
 });
 
 test("a late response to an aborted request changes nothing", async () => {

@@ -76,6 +76,19 @@ test("a minimum hold starts after the pause", async (t) => {
   assert.equal(await locks.tryAcquire("a"), null);
 });
 
+test("waiters need no timer to state the time that is left of a pause, and long leases warn once", async (t) => {
+  const { clock, client, failOver, warnings } = createServer(t, 600_000);
+  const { locks } = await client({ ttlMs: 300_000 });
+  await failOver();
+  const atGate = track(locks.acquire("a", { waitMs: 250_123 }));
+  await clock.advance(250_123);
+  assert.match(atGate.value.message, /for another 349877 ms/);
+  assert.equal(warnings.length, 1);
+  const [, queued] = [track(locks.acquire("a")), track(locks.acquire("a", { waitMs: 1_234 }))];
+  await clock.advance(1_234);
+  assert.match(queued.value.message, /for another 348643 ms/);
+});
+
 const HURRIED_CALLS = {
   tryAcquire: (locks) => locks.tryAcquire("a"),
   ifAvailable: (locks) => locks.request("a", { ifAvailable: true }, () => {}),

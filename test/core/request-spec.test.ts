@@ -13,6 +13,6 @@ test("an engine receives exactly the fields of RequestSpec", async (t) => {
     Object.keys(request.mock.calls[0]?.arguments[0] ?? {})
       .sort()
       .join(" "),
-    "client graceMs isInner limit maxHoldMs minHoldMs mode name obstacle skipsPause steal storeWaitMs ttlMs value wait weight",
+    "client graceMs isInner limit maxHoldMs minHoldMs mode name progress skipsPause steal storeWaitMs ttlMs value wait weight",
   );
 });

@@ -45,3 +45,11 @@ export function observe(promise: Promise<unknown>) {
   );
   return outcome;
 }
+
+/** A `Progress` that lists the reports of an engine, each with its argument. */
+export function recordedProgress() {
+  const reports = [];
+  const kinds = ["sent", "queued", "failed", "unavailable", "paused", "routed"];
+  const record = (kind) => [kind, (...args) => void reports.push([kind, ...args])];
+  return { reports, ...Object.fromEntries(kinds.map(record)) };
+}

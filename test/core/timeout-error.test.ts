@@ -1,65 +1,101 @@
+/** The error with which a wait ends after each series of reports from its engine. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { timeoutError } from "../../src/core/outage/timeout-error.ts";
 import { memory } from "../../src/engines/memory/index.ts";
 import { connect, singleFlight } from "../../src/index.ts";
-import { NOT_ANSWERED } from "../../src/runtime/errors.ts";
 import { temporaryError } from "../../src/runtime/temporary-condition.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 import { track, watchWarnings } from "./unreliable-store.ts";
 
 const other = { clientId: "other", host: "web-1", pid: 7 };
-const own = { clientId: "own", host: "web-2", pid: 8 };
-const cycle = [{ label: "web-2:8", holds: "a", waitsFor: "job" }];
 const TIMEOUT = 'lock "job" was not granted within 50 ms';
-const OUTAGE = "the store was still unavailable after waiting 50 ms: refused";
+const OUTAGE = "the store was still unavailable after waiting 50 ms";
+const REPLICA = "the server is a replica";
 
-const ROWS = [
-  ["nothing is known", undefined, "LOCK_TIMEOUT", TIMEOUT],
-  ["another client holds the lock", { holder: other }, "LOCK_TIMEOUT", `${TIMEOUT}: held by web-1:7`],
-  ["this client holds it", { holder: own }, "LOCK_TIMEOUT", `${TIMEOUT}: held by this process (web-2:8)`],
-  ["the store is silent", { reason: NOT_ANSWERED }, "LOCK_TIMEOUT", `${TIMEOUT}: ${NOT_ANSWERED}`],
-  ["a command has failed", { holder: own, reason: "refused" }, "LOCK_TIMEOUT", `${TIMEOUT}: refused`],
-  ["the store is down", { holder: other, reason: "refused", isOutage: true }, "ENGINE_UNAVAILABLE", OUTAGE],
-] as const;
+const untilAborted = (signal) =>
+  new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 
-for (const [situation, obstacle, code, message] of ROWS) {
-  test(`a timeout when ${situation} is ${code}`, () => {
-    const error = timeoutError({ name: "job", waitMs: 50, obstacle }, "own");
-    assert.deepEqual({ code: error.code, message: error.message }, { code, message });
+const REPORTS = {
+  sent: ({ progress }) => progress.sent(),
+  queued: ({ progress }) => progress.queued(other),
+  "queued behind itself": ({ progress, client }) => progress.queued(client),
+  "queued behind an unknown holder": ({ progress }) => progress.queued(),
+  failed: ({ progress }) => progress.failed(new Error("reset")),
+  "failed on a replica": ({ progress }) => progress.failed(temporaryError("read-only", REPLICA)),
+  "in a cycle": ({ progress }) => (progress.cycle = [{ label: "own", holds: "a", waitsFor: "job" }]),
+  unavailable: ({ progress }) => progress.unavailable(new Error("refused")),
+};
+
+/** Makes `call` on an engine whose waiting requests run `request`, and returns its outcome after `ms`. */
+async function outcomeOf(ms, call, request) {
+  const clock = new ManualClock();
+  const engine = memory({ clock });
+  engine.request = async (spec, signal) => (spec.wait ? await request(spec, signal) : null);
+  const locks = await connect(engine, { label: "own" });
+  const result = track(call(locks));
+  await clock.advance(ms);
+  await locks.close();
+  return [result.status, result.value.message];
+}
+
+function reporting(reports) {
+  return (spec, signal) => {
+    for (const report of reports) REPORTS[report](spec);
+    return untilAborted(signal);
+  };
+}
+
+for (const [reports, message] of [
+  [[], TIMEOUT],
+  [["sent"], `${OUTAGE}: the store has not answered`],
+  [["sent", "queued"], `${TIMEOUT}: held by web-1:7`],
+  [["sent", "queued behind itself"], `${TIMEOUT}: held by this process (own)`],
+  [["queued", "queued behind an unknown holder"], TIMEOUT],
+  [["queued", "sent"], `${TIMEOUT}: the store has not answered`],
+  [["sent", "failed"], `${OUTAGE}: reset`],
+  [["queued", "failed"], `${TIMEOUT}: reset`],
+  [["queued", "failed on a replica"], `${OUTAGE}: ${REPLICA}`],
+  [["queued", "unavailable"], `${OUTAGE}: refused`],
+  [["queued", "unavailable", "sent"], `${OUTAGE}: refused`],
+  [["queued", "unavailable", "failed"], `${OUTAGE}: reset`],
+  [["unavailable", "queued"], `${TIMEOUT}: held by web-1:7`],
+] as const) {
+  test(`a timeout after the reports [${reports.join(", ")}]`, async () => {
+    const outcome = await outcomeOf(50, (locks) => locks.acquire("job", { waitMs: 50 }), reporting(reports));
+    assert.deepEqual(outcome, [message.startsWith(TIMEOUT) ? "LOCK_TIMEOUT" : "ENGINE_UNAVAILABLE", message]);
   });
 }
 
-test("a timeout names a deadlock only while the store responds", () => {
-  const cycleOf = (obstacle) => timeoutError({ name: "job", waitMs: 50, obstacle }, "own").cycle;
-  assert.equal(cycleOf({ holder: other, cycle }), cycle);
-  assert.equal(cycleOf({ holder: other, cycle, reason: "refused" }), undefined);
+test("a second of silence after a response is an outage", async () => {
+  const call = (locks) => locks.acquire("job", { waitMs: 1_000 });
+  assert.deepEqual(await outcomeOf(1_000, call, reporting(["queued", "sent"])), [
+    "ENGINE_UNAVAILABLE",
+    "the store was still unavailable after waiting 1000 ms: the store has stopped responding",
+  ]);
 });
 
-const REPLICA = "the server is a replica";
+test("a timeout names a deadlock only while the store responds", async () => {
+  for (const [reports, reason] of [
+    [["queued", "in a cycle"], 'deadlock: own holds "a" and waits for "job"'],
+    [["queued", "in a cycle", "failed"], "reset"],
+  ]) {
+    const outcome = await outcomeOf(50, (locks) => locks.acquire("job", { waitMs: 50 }), reporting(reports));
+    assert.deepEqual(outcome, ["LOCK_TIMEOUT", `${TIMEOUT}: ${reason}`]);
+  }
+});
 
 function refuse() {
   throw temporaryError("read-only", REPLICA);
 }
 
-const untilAborted = (signal) =>
-  new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
-const report = (facts) => (obstacle, signal) => (Object.assign(obstacle, facts), untilAborted(signal));
-const respondToAbort = (obstacle, signal) => untilAborted(signal).finally(() => (obstacle.reason = undefined));
+const respondToAbort = ({ progress }, signal) => untilAborted(signal).finally(() => progress.queued());
 
 /** What an engine does with the retry of a refused request, and the code and the reason of the resulting error. */
 const RETRIES = [
   ["is refused again", refuse, "ENGINE_UNAVAILABLE", REPLICA],
-  ["is refused in other words", report({ reason: "READONLY", failure: "read-only" }), "ENGINE_UNAVAILABLE", REPLICA],
-  ["is unanswered", report({}), "ENGINE_UNAVAILABLE", REPLICA],
-  ["is queued", report({ holder: other, reason: undefined }), "LOCK_TIMEOUT", "held by web-1:7"],
-  [
-    "meets an outage",
-    report({ reason: "refused", failure: "unavailable", isOutage: true }),
-    "ENGINE_UNAVAILABLE",
-    "refused",
-  ],
-  ["is unanswered during an outage", report({ isOutage: true }), "ENGINE_UNAVAILABLE", REPLICA],
+  ["is unanswered", reporting(["sent"]), "ENGINE_UNAVAILABLE", REPLICA],
+  ["is queued", reporting(["sent", "queued"]), "LOCK_TIMEOUT", "held by web-1:7"],
+  ["meets an outage", reporting(["sent", "unavailable"]), "ENGINE_UNAVAILABLE", "refused"],
   ["is answered as it is withdrawn", respondToAbort, "ENGINE_UNAVAILABLE", REPLICA],
 ] as const;
 
@@ -70,17 +106,11 @@ for (const [situation, retry, code, reason] of RETRIES) {
       (locks) => locks.acquire("job", { waitMs: 5_000 }),
       (locks) => singleFlight(locks, "job", { waitMs: 5_000, read: () => undefined, load: assert.fail }),
     ]) {
-      const clock = new ManualClock();
-      const engine = memory({ clock });
       let attempts = 0;
-      engine.request = async ({ obstacle, wait }, signal) =>
-        wait ? await (attempts++ > 0 ? retry(obstacle, signal) : refuse()) : null;
-      const locks = await connect(engine);
-      const result = track(call(locks));
-      await clock.advance(5_000);
-      assert.equal(result.status, code);
-      assert.ok(result.value.message.endsWith(` 5000 ms: ${reason}`), result.value.message);
-      await locks.close();
+      const request = (spec, signal) => (attempts++ > 0 ? retry(spec, signal) : refuse());
+      const [status, message] = await outcomeOf(5_000, call, request);
+      assert.equal(status, code);
+      assert.ok(message.endsWith(` 5000 ms: ${reason}`), message);
     }
   });
 }

@@ -66,7 +66,7 @@ const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   "core/diagnostics": BASE,
   "core/contract": CONTRACT,
   "core/outage": ["runtime", "core/contract"],
-  "core/lease": CONTRACT,
+  "core/lease": [...CONTRACT, "core/outage/retry.ts"],
   "core/record": [...CONTRACT, "core/lease"],
   "core/locks": [...CONTRACT, "core/outage"],
   jobs: [...CONTRACT, "core/outage", "core/locks"],

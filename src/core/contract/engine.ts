@@ -2,10 +2,10 @@
 import type { AcceptedRisks } from "../../config/accept.ts";
 import type { Clock, Instant } from "../../runtime/clock.ts";
 import type { ClosedError, LossReason } from "../../runtime/errors.ts";
-import type { TemporaryCondition } from "../../runtime/temporary-condition.ts";
 import type { Finding } from "../diagnostics/finding.ts";
 import type { Client } from "./client.ts";
 import type { Markers } from "./markers.ts";
+import type { Progress } from "./progress.ts";
 import type { LockMode } from "./queue.ts";
 
 /** The features and guarantees of an engine. */
@@ -45,31 +45,6 @@ export interface Traits {
   readonly triggerPollMs?: number | undefined;
 }
 
-/** Why a request is waiting, as far as the engine knows. Used for the timeout error and for `storeWaitMs`. */
-export interface Obstacle {
-  /** One of the current holders. */
-  holder?: Client | undefined;
-  /**
-   * A cause other than contention, such as a connection error. The lock manager can set it too. Set it to undefined
-   * when the store tells the request to wait, because `storeWaitMs` runs for as long as there is a reason.
-   */
-  reason?: string | undefined;
-  /** The kind of error that `reason` quotes. Undefined if the store has merely not responded yet. */
-  failure?: TemporaryCondition | "unavailable" | undefined;
-  /** The store is down and not merely reconnecting, so a wait that ends now fails with `EngineUnavailableError`. */
-  isOutage?: boolean | undefined;
-  /**
-   * The part of the store that has the name, if parts can fail independently.
-   * @internal
-   */
-  shard?: string | undefined;
-  /**
-   * Set by the lock manager: when the call times out, on the wall clock, which threads share.
-   * @internal
-   */
-  timesOutAtMs?: number | undefined;
-}
-
 /** A validated request for one name. */
 export interface RequestSpec {
   readonly name: string;
@@ -102,8 +77,8 @@ export interface RequestSpec {
    * @internal
    */
   readonly skipsPause?: boolean | undefined;
-  /** Updated by the engine while the request waits. Absent if no caller waits for the request. */
-  readonly obstacle?: Obstacle | undefined;
+  /** Receives the engine's reports while the request waits. Absent if no caller waits for the request. */
+  readonly progress?: Progress | undefined;
   /** The caller's `maxHoldMs`, for information. The lock manager enforces it. */
   readonly maxHoldMs?: number | undefined;
   /** A well-formed string of at most 4,096 bytes in UTF-8 that `inspect` returns with the request. */

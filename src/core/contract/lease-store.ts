@@ -214,7 +214,7 @@ export interface LeaseStore {
   /** Optional: see `Engine.watch`. Leave it out rather than poll. */
   watch?: ((name: string, changed: () => void) => () => void) | undefined;
   /**
-   * See `Obstacle.shard`.
+   * See `Progress.routed`.
    * @internal
    */
   shardOf?(name: string): string | undefined;

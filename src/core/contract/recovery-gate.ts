@@ -21,6 +21,14 @@ export interface Loss {
   readonly ageMs: number;
 }
 
+/** The time after a loss in which the store grants nothing. */
+export interface Pause {
+  readonly cause: Loss["cause"];
+  /** On the wall clock, which threads share. Only error messages use it. */
+  readonly endsAtMs: number;
+  readonly recoveryMs: number;
+}
+
 /** Compares the server's identity with the marker, and records a change. Resolves to undefined if there has been none. */
 export type MarkerCheck = () => Promise<Loss | undefined>;
 
@@ -114,10 +122,20 @@ export class RecoveryGate {
     return closedMs === 0 ? undefined : recoveryError(this.#cause, closedMs, this.#recoveryMs);
   }
 
+  /** The pause of a closed gate, for a request with this lease. */
+  pause(ttlMs: number): Pause {
+    return { cause: this.#cause, endsAtMs: this.#clock.wallMs() + this.closedMs(ttlMs), recoveryMs: this.#recoveryMs };
+  }
+
   throwIfClosed(ttlMs: number): void {
     const refusal = this.refusal(ttlMs);
     if (refusal !== undefined) throw refusal;
   }
+}
+
+/** Describes what is left of `pause` now. */
+export function pauseError({ cause, endsAtMs, recoveryMs }: Pause, clock: Clock): EngineUnavailableError {
+  return recoveryError(cause, Math.max(0, Math.ceil(endsAtMs - clock.wallMs())), recoveryMs);
 }
 
 export function recoveryError(cause: Loss["cause"], leftMs: number, recoveryMs: number): EngineUnavailableError {

@@ -8,12 +8,11 @@ import { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import { intactMsOf } from "../contract/durability.ts";
 import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
-import { ClosedError } from "../../runtime/errors.ts";
+import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { TransientMap } from "../../runtime/transient.ts";
 import { gateFor, type LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
 import type { LeaseStore, StoreEvents } from "../contract/lease-store.ts";
-import { noteFailure } from "../contract/obstacle.ts";
 import { GateWait, passesGate } from "./pause.ts";
 import { PendingRequest } from "./pending-request.ts";
 import { ReleaseRetries } from "./release-retries.ts";
@@ -108,7 +107,7 @@ export class LeaseEngine implements Engine {
       const ownReleases = releases.unconfirmed(spec.name) ?? earlierReleases;
       if (ownReleases === undefined || hasAwaitedReleases) return null;
       // The lock may be busy only because an outage has delayed this client's release.
-      noteFailure(spec.obstacle, "the store has not confirmed an earlier release of this lock");
+      spec.progress?.failed(new EngineUnavailableError("the store has not confirmed an earlier release of this lock"));
       await unlessAborted(ownReleases, signal);
       hasAwaitedReleases = true;
     }

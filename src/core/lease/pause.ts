@@ -9,9 +9,9 @@ import { LockLostError } from "../../runtime/errors.ts";
 import { endEpisode, isRetryable, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import type { RequestSpec } from "../contract/engine.ts";
 import { keepAliveDueMs, pendingTtlMs, remainingMs } from "../contract/lease.ts";
-import { noteFailure } from "../contract/obstacle.ts";
 import type { RecoveryGate } from "../contract/recovery-gate.ts";
 import { maxPauseMs, outlasts } from "../contract/wait-policy.ts";
+import { retryAfter, type RetryPolicy } from "../outage/retry.ts";
 import { gateFor, type LeaseConnection } from "./lease-connection.ts";
 import type { LeaseGrant } from "./lease-grant.ts";
 import { takeOver } from "./take-over.ts";
@@ -19,8 +19,6 @@ import { takeOver } from "./take-over.ts";
 /** How often a request without `storeWaitMs` tries to check the gate before it fails. */
 const MAX_ATTEMPTS = 4;
 const FIRST_RETRY_MS = 50;
-/** How often the time that is left at a closed gate is updated, for the error of a timeout. */
-const COUNTDOWN_MS = 1_000;
 
 /** Whether `grant` may be delivered without a `GateWait`. */
 export function passesGate(connection: LeaseConnection, spec: RequestSpec, grant: LeaseGrant): boolean {
@@ -39,6 +37,7 @@ export class GateWait {
   readonly #connection: LeaseConnection;
   readonly #stop = new AbortController();
   #grant: LeaseGrant;
+  #hasWarned = false;
 
   constructor(connection: LeaseConnection, spec: RequestSpec, grant: LeaseGrant) {
     this.spec = spec;
@@ -83,28 +82,37 @@ export class GateWait {
   /** Resolves to the gate once it has been checked. */
   async #checkWithRetries(): Promise<RecoveryGate | undefined> {
     const { clock, engine } = this.#connection;
-    const { obstacle, storeWaitMs, ttlMs } = this.spec;
+    const { progress, storeWaitMs, ttlMs } = this.spec;
+    const { signal } = this.#stop;
     const maxRetryMs = Math.max(FIRST_RETRY_MS, maxPauseMs(pendingTtlMs(ttlMs) / 6, storeWaitMs));
-    const backoff = new Backoff(clock, FIRST_RETRY_MS, maxRetryMs);
-    for (let attempt = 1; ; attempt++) {
-      try {
-        this.#stop.signal.throwIfAborted();
-        // A name can move to another server while the request waits.
-        const gate = gateFor(this.#connection, this.spec);
-        await Promise.all([gate?.refresh(clock.monotonicMs()), this.#keepAlive()]);
-        // The check may have taken long, or a notification may have arrived during it.
-        await this.#keepAlive();
-        if (attempt > 1) endEpisode(engine);
-        this.#stop.signal.throwIfAborted();
-        return gate;
-      } catch (error) {
-        this.#stop.signal.throwIfAborted();
+    const policy: RetryPolicy = {
+      backoff: new Backoff(clock, FIRST_RETRY_MS, maxRetryMs),
+      allows: (error, failures) => {
+        if (signal.aborted) return false;
         if (outlasts(this.spec, error)) warnOfRetry(engine, error);
-        else if (attempt === MAX_ATTEMPTS || !isRetryable(error)) throw error;
-        noteFailure(obstacle, error);
-      }
-      await sleep(clock, backoff.next(), this.#stop.signal);
-    }
+        else if (failures === MAX_ATTEMPTS || !isRetryable(error)) return false;
+        progress?.failed(error);
+        return true;
+      },
+      pause: (ms) => sleep(clock, ms, signal),
+    };
+    const gate = await this.#check().catch(async (error: unknown) => {
+      const checked = await retryAfter(error, policy, () => this.#check());
+      endEpisode(engine);
+      return checked;
+    });
+    signal.throwIfAborted();
+    return gate;
+  }
+
+  async #check(): Promise<RecoveryGate | undefined> {
+    this.#stop.signal.throwIfAborted();
+    // A name can move to another server while the request waits.
+    const gate = gateFor(this.#connection, this.spec);
+    await Promise.all([gate?.refresh(this.#connection.clock.monotonicMs()), this.#keepAlive()]);
+    // The check may have taken long, or a notification may have arrived during it.
+    await this.#keepAlive();
+    return gate;
   }
 
   /** Renews the grant if that is due, or if the store has hinted at a change. */
@@ -120,16 +128,14 @@ export class GateWait {
   /** Waits until the gate opens or the next keep-alive is due. */
   async #rest(gate: RecoveryGate): Promise<void> {
     const { clock, engine } = this.#connection;
-    const { obstacle, ttlMs, wait } = this.spec;
-    const dueMs = keepAliveDueMs(this.#grant.lease());
-    for (let refusal = gate.refusal(ttlMs); refusal !== undefined; refusal = gate.refusal(ttlMs)) {
-      if (!wait) throw refusal;
-      warnOfRetry(engine, refusal);
-      noteFailure(obstacle, refusal);
-      const leftMs = dueMs - clock.monotonicMs();
-      if (leftMs <= 0) return;
-      await sleep(clock, Math.min(leftMs, gate.closedMs(ttlMs), COUNTDOWN_MS), this.#stop.signal);
-    }
+    const { progress, ttlMs, wait } = this.spec;
+    if (!wait) gate.throwIfClosed(ttlMs);
+    // The keep-alives of a long lease are further apart than the episodes of a warning.
+    if (!this.#hasWarned) warnOfRetry(engine, gate.refusal(ttlMs));
+    this.#hasWarned = true;
+    progress?.paused(gate.pause(ttlMs));
+    const leftMs = Math.min(keepAliveDueMs(this.#grant.lease()) - clock.monotonicMs(), gate.closedMs(ttlMs));
+    if (leftMs > 0) await sleep(clock, leftMs, this.#stop.signal);
   }
 
   /** Transfers the lock to this request, which gives it a new token and starts its minimum hold again. */

@@ -7,7 +7,7 @@ import type { Alarm } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
 import { endEpisode, isRetryable, temporaryConditionOf, warnOfRetry } from "../../runtime/temporary-condition.ts";
-import type { Lease, RequestSpec } from "../contract/engine.ts";
+import type { Client, Lease, RequestSpec } from "../contract/engine.ts";
 import {
   isFresh,
   keepAliveDueMs,
@@ -22,7 +22,6 @@ import { gateFor, type LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
 import type { Answer, Delivery, LeaseRequest } from "../contract/lease-store.ts";
 import { newRequestId } from "../contract/name.ts";
-import { noteFailure, noteHolder, noteOutage, noteResponse, noteShard, noteUnanswered } from "../contract/obstacle.ts";
 import type { RecoveryGate } from "../contract/recovery-gate.ts";
 import { maxPauseMs, outlasts } from "../contract/wait-policy.ts";
 import { MAX_DELIVERY_MS } from "./release-retries.ts";
@@ -60,8 +59,6 @@ interface Failures {
 /** How often a request without `storeWaitMs` is sent before it fails. */
 const MAX_ATTEMPTS = 3;
 const FIRST_RETRY_MS = 20;
-/** How often the time that is left at a closed gate is updated, for the error of a timeout. */
-const COUNTDOWN_MS = 1_000;
 /** For this long after a gate has opened, the holder that the store reports may not have received its grant. */
 const OPENING_MS = 500;
 /** The largest share of its wait that a request gives up in order to leave the queue before its timeout. */
@@ -109,6 +106,8 @@ export class PendingRequest implements Delivery {
   #pausedUntilMs = -Infinity;
   /** The time of the store's last answer, or of the first command. */
   #heardAtMs: number;
+  /** As last named by the store, which does not do that in every answer. */
+  #holder: Client | undefined;
   #failures: Failures | undefined;
   #alarm: Alarm | undefined;
   /** See `LeaseStore.withdrawalMs`. */
@@ -135,8 +134,8 @@ export class PendingRequest implements Delivery {
   wait(): Promise<Outcome> {
     // Sent first, so that the store works while the rest is set up.
     this.#add(1, this.#lease.from);
-    this.#noteShard();
-    noteUnanswered(this.spec.obstacle);
+    this.#reportShard();
+    this.spec.progress?.sent();
     const signal = this.#signal;
     this.#stopListening = signal && whenAborted(signal, () => this.abandon(signal.reason));
     this.#connection.requests.set(this.request.requestId, this);
@@ -148,7 +147,7 @@ export class PendingRequest implements Delivery {
   }
 
   refused(error: Error): void {
-    if (this.#state === "adding") noteOutage(this.spec.obstacle, error);
+    if (this.#state === "adding") this.spec.progress?.unavailable(error);
   }
 
   /** Rejects the wait with `error` immediately, and withdraws the request in the background for up to `retryForMs`. */
@@ -242,16 +241,15 @@ export class PendingRequest implements Delivery {
       if (answer.state === "gone") this.#connection.requests.get(this.request.requestId)?.check();
       return;
     }
-    const { obstacle } = this.spec;
-    this.#noteShard();
+    this.#reportShard();
     // The holder may be this client, whose release is waiting out its backoff after an outage.
     if (this.#state === "adding" && answer.state !== "held") this.#connection.releases.hurry(this.request.name);
-    if ("holder" in answer) noteHolder(obstacle, answer.holder);
+    if ("holder" in answer) this.#holder = answer.holder;
     const refusal = answer.state === "held" ? undefined : this.#gate?.refusal(this.spec.ttlMs);
     // The holder that the store reports may only be waiting at the gate.
     if (refusal !== undefined && answer.state === "busy") return this.abandon(refusal);
     const isPaused = refusal !== undefined || this.#connection.clock.monotonicMs() < this.#pausedUntilMs;
-    if (!isPaused && answer.state !== "held") noteResponse(obstacle);
+    if (!isPaused && answer.state !== "held") this.spec.progress?.queued(this.#holder);
     if (answer.state === "busy" || answer.state === "gone") {
       this.#enter("ended");
       // SQLite keeps an expired request while its guarded command runs, which would block this process's next request.
@@ -286,7 +284,7 @@ export class PendingRequest implements Delivery {
 
   #planToLeave(): void {
     const { alarms, clock, store } = this.#connection;
-    const timesOutAtMs = this.spec.obstacle?.timesOutAtMs;
+    const timesOutAtMs = this.spec.progress?.timesOutAtMs;
     if (store.withdrawalMs === undefined || timesOutAtMs === undefined) return;
     const leftMs = timesOutAtMs - clock.wallMs();
     if (leftMs <= 0) return;
@@ -299,20 +297,18 @@ export class PendingRequest implements Delivery {
   /** Checks again at `atMs`, or when a closed gate opens. Until then, the gate is the reason for the wait. */
   #checkAt(atMs: number): void {
     const { clock, engine } = this.#connection;
-    const { obstacle, ttlMs } = this.spec;
+    const { progress, ttlMs } = this.spec;
     const nowMs = clock.monotonicMs();
     const gate = this.#gate;
     const refusal = gate?.refusal(ttlMs);
-    if (gate === undefined || refusal === undefined) {
-      const dueMs = nowMs < this.#pausedUntilMs ? Math.min(atMs, this.#pausedUntilMs) : atMs;
-      return this.#after(dueMs - nowMs, () => this.check());
+    let changeAtMs = nowMs < this.#pausedUntilMs ? this.#pausedUntilMs : Infinity;
+    if (gate !== undefined && refusal !== undefined) {
+      changeAtMs = nowMs + gate.closedMs(ttlMs);
+      this.#pausedUntilMs = changeAtMs + OPENING_MS;
+      warnOfRetry(engine, refusal);
+      progress?.paused(gate.pause(ttlMs));
     }
-    this.#pausedUntilMs = nowMs + gate.closedMs(ttlMs) + OPENING_MS;
-    warnOfRetry(engine, refusal);
-    noteFailure(obstacle, refusal);
-    const dueMs = Math.min(atMs, nowMs + gate.closedMs(ttlMs));
-    if (dueMs - nowMs <= COUNTDOWN_MS) this.#after(dueMs - nowMs, () => this.check());
-    else this.#after(COUNTDOWN_MS, () => this.#checkAt(dueMs));
+    this.#after(Math.min(atMs, changeAtMs) - nowMs, () => this.check());
   }
 
   #confirm(token: bigint, now: Instant, isOutdated: boolean): void {
@@ -347,8 +343,9 @@ export class PendingRequest implements Delivery {
   }
 
   /** A name can move to another shard while the request waits. */
-  #noteShard(): void {
-    noteShard(this.spec.obstacle, this.#connection.store.shardOf?.(this.spec.name));
+  #reportShard(): void {
+    const shard = this.#connection.store.shardOf?.(this.spec.name);
+    if (shard !== undefined) this.spec.progress?.routed(shard);
   }
 
   #addFailed(error: unknown, attempt: number): void {
@@ -383,7 +380,7 @@ export class PendingRequest implements Delivery {
     };
     if (temporaryConditionOf(error) === undefined) this.#failures.areRefusals = false;
     if (outlasts(this.spec, error)) warnOfRetry(engine, error);
-    noteFailure(this.spec.obstacle, error);
+    this.spec.progress?.failed(error);
     return this.#failures;
   }
 

@@ -8,9 +8,8 @@ import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 import { nameProblem } from "../contract/name.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { withLabel } from "./codec.ts";
-import { MIN_STORE_WAIT_MS } from "../outage/wait.ts";
-import type { WatchedObstacle } from "../outage/call-progress.ts";
-import { defaultStoreWaitMs, SHORT_STORE_WAIT_MS, type WaitLimits } from "../outage/wait-limits.ts";
+import type { CallProgress } from "../outage/call-progress.ts";
+import { defaultStoreWaitMs, MIN_STORE_WAIT_MS, SHORT_STORE_WAIT_MS, type WaitLimits } from "../outage/wait-limits.ts";
 
 export interface LeaseOptions {
   /**
@@ -157,8 +156,8 @@ export interface ResolvedRequest extends Omit<RequestSpec, "wait" | "isInner" | 
   readonly isElection: boolean;
   readonly isInSet?: boolean;
   readonly onDeadlock: DeadlockOptions["onDeadlock"];
-  /** Filled by the engine and the deadlock detector while the request waits. */
-  readonly obstacle: WatchedObstacle;
+  /** Shared by all steps of the call. */
+  readonly progress: CallProgress;
 }
 
 export const LEASE_OPTIONS: readonly string[] = ["ttlMs", "minHoldMs", "maxHoldMs", "graceMs", "label", "storeWaitMs"];
@@ -189,7 +188,7 @@ export function checkRequest(
   defaults: RequestDefaults,
   { traits, maxTtlMs }: Pick<Engine, "traits" | "maxTtlMs">,
   client: Client,
-  obstacle: WatchedObstacle,
+  progress: CallProgress,
 ): ResolvedRequest {
   checkName(name);
   const { signal } = given;
@@ -222,7 +221,7 @@ export function checkRequest(
   // oxfmt-ignore
   return {
     name, mode, limit, weight: undefined, ttlMs, minHoldMs, maxHoldMs, graceMs, steal, client: withLabel(client, label),
-    value: undefined, signal, ifAvailable, isElection: false, onDeadlock, obstacle, limits, skipsPause: given[SKIPS_PAUSE],
+    value: undefined, signal, ifAvailable, isElection: false, onDeadlock, progress, limits, skipsPause: given[SKIPS_PAUSE],
   };
 }
 
@@ -232,13 +231,13 @@ export function specOf(
   wait: boolean,
   isInner: boolean,
 ): RequestSpec & Record<keyof RequestSpec, unknown> {
-  const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle } = request;
+  const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, progress } = request;
   const {
     limits: { storeWaitMs },
     skipsPause,
   } = request;
   // oxfmt-ignore
-  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle, wait, isInner, storeWaitMs, skipsPause };
+  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, progress, wait, isInner, storeWaitMs, skipsPause };
 }
 
 function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {

@@ -1,163 +1,162 @@
-/**
- * The `Obstacle` of one call, from whose changes the manager learns when the store responds. internals/design/core.md has
- * a diagram of that flow.
- */
-import { type DeadlockMember, NOT_ANSWERED } from "../../runtime/errors.ts";
-import type { Client, Obstacle } from "../contract/engine.ts";
-import { failureOf, noteUnanswered } from "../contract/obstacle.ts";
-import { MAX_RESPONSE_MS, type ShardContact, type StoreContacts } from "./contact.ts";
-import type { TimeoutFacts } from "./timeout-error.ts";
+/** What has happened to the requests of one call. It only records; `Wait` draws the conclusions. */
+import type { DeadlockMember } from "../../runtime/errors.ts";
+import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
+import type { Client } from "../contract/client.ts";
+import type { Progress } from "../contract/progress.ts";
+import { type Pause, pauseError } from "../contract/recovery-gate.ts";
+import type { Contact, Contacts } from "./contact.ts";
 
-/** Its public fields are copied to the lock thread, so they must be plain data. */
-export class WatchedObstacle implements Obstacle {
-  failure: Obstacle["failure"];
-  isOutage: boolean | undefined;
-  shard: string | undefined;
-  timesOutAtMs: number | undefined;
+/**
+ * Only a response leads back to `answered`, and no other event leads back to an earlier state.
+ * - `answered`: the call awaits no response.
+ * - `unanswered`: it awaits one, possibly after failures that a reconnection can cause.
+ * - `refused`: since the last response, the store has been unreachable or in a temporary condition.
+ */
+type State = "answered" | "unanswered" | "refused";
+
+export class CallProgress implements Progress {
+  readonly contacts: Contacts;
   /** Set by the deadlock detector. */
   cycle: readonly DeadlockMember[] | undefined;
-  /** The time that earlier steps of the call have lost to a blocked event loop; see `WaitWatch`. */
+  /** The time that earlier waits of the call have lost to a blocked event loop; see `Wait`. */
   blockedMs = 0;
-  readonly #contacts: StoreContacts;
+  #state: State = "answered";
+  /** When the state last left `answered`, or `Infinity` in that state. On the stopwatch. */
+  #sentAtMs = Infinity;
+  /** The latest one since the last response. */
+  #failure: Error | Pause | undefined;
   /** The name that was last requested, as a set's can be on different shards. Undefined until the store is involved. */
   #name: string | undefined;
+  #shard = "";
   #holder: Client | undefined;
-  /** The store has named a holder, of any name of a set. */
   #wasBusy = false;
-  #reason: string | undefined;
-  /** When `reason` was first set after the last response, or `Infinity`. On the stopwatch. */
-  #unansweredSinceMs = Infinity;
-  #refusal: Error | undefined;
-  #watchers = 0;
+  /** The number of waits in progress, and the end of the latest. Monotonic. */
+  #waits = 0;
+  #untilMs = Infinity;
   #runsStopwatch = false;
 
-  constructor(contacts: StoreContacts) {
-    this.#contacts = contacts;
+  constructor(contacts: Contacts) {
+    this.contacts = contacts;
+  }
+
+  get state(): State {
+    return this.#state;
   }
 
   get holder(): Client | undefined {
     return this.#holder;
   }
 
-  set holder(holder: Client | undefined) {
-    this.#holder = holder;
-    this.#wasBusy ||= holder !== undefined;
+  /** Whether the store has named a holder, of any name of a set. */
+  get wasBusy(): boolean {
+    return this.#wasBusy;
   }
 
-  get reason(): string | undefined {
-    return this.#reason;
+  /** The latest failure since the last response. That of a pause states the time that is left now. */
+  get failure(): Error | undefined {
+    const failure = this.#failure;
+    return failure === undefined || failure instanceof Error ? failure : pauseError(failure, this.contacts.clock);
   }
 
-  /** Clearing the reason is the only way in which the engine contract reports a response to a request that waits. */
-  set reason(reason: string | undefined) {
-    if (reason === undefined) this.#endSilence();
-    else if (this.#reason === undefined) this.#beginSilence();
-    this.#reason = reason;
-    this.#switchStopwatch();
+  /** Whether the store grants nothing because it may have lost locks. An engine that rejects reports that as an error. */
+  get isPaused(): boolean {
+    const failure = this.#failure;
+    return failure instanceof Error ? temporaryConditionOf(failure) === "recovering" : failure !== undefined;
   }
 
-  /** The manager's contact with the shard of this call's name. */
-  get contact(): ShardContact {
-    return this.#contacts.of(this.shard);
+  /** The manager's contact with the shard of the last request. */
+  get contact(): Contact {
+    return this.contacts.of(this.#shard);
   }
 
   /** For how long this call or the probes of its shard have had no response. */
   get silenceMs(): number {
-    if (this.#name === undefined) return 0;
-    const { probingSinceMs, servedAtMs } = this.contact;
-    const hasFailed = this.failure !== undefined || this.#refusal !== undefined;
-    // A store that is working through a burst of requests is available, although the last of them wait long.
-    const sinceMs = hasFailed ? this.#unansweredSinceMs : Math.max(this.#unansweredSinceMs, servedAtMs);
-    return Math.max(0, this.#contacts.stopwatch.nowMs() - Math.min(sinceMs, probingSinceMs));
+    return this.#name === undefined ? 0 : this.contact.silenceMs(this.#sentAtMs, this.#failure !== undefined);
   }
 
-  /** The store has neither reported the lock as busy nor failed, but could still respond in the time of a healthy one. */
-  get isUndecided(): boolean {
-    const isUnanswered = this.#reason !== undefined && !this.#wasBusy && !this.#hasRefused;
-    return isUnanswered && this.silenceMs < MAX_RESPONSE_MS;
+  get timesOutAtMs(): number | undefined {
+    const { clock } = this.contacts;
+    return this.#untilMs === Infinity ? undefined : clock.wallMs() + this.#untilMs - clock.monotonicMs();
   }
 
-  /** The error that ended the last attempt, if the store has not responded since, or has failed in the same way. */
-  get lastRefusal(): Error | undefined {
-    if (this.#reason === undefined) return undefined;
-    return this.failure === undefined || this.failure === failureOf(this.#refusal) ? this.#refusal : undefined;
-  }
-
-  /** Whether the store grants nothing because it may have lost locks. */
-  get isRecovering(): boolean {
-    return this.failure === "recovering" || failureOf(this.lastRefusal) === "recovering";
-  }
-
-  /** The most specific description of the store's failure. */
-  get explanation(): string | undefined {
-    return this.lastRefusal?.message ?? this.#reason;
-  }
-
-  beginRequest(name: string): void {
+  /** The events that follow concern `name`. */
+  requested(name: string): void {
+    if (name !== this.#name) this.#holder = undefined;
     this.#name = name;
   }
 
-  /** Until `endWatch`, a silence leaves out the time for which the event loop is blocked. */
-  beginWatch(): void {
-    this.#watchers++;
-    this.#switchStopwatch();
+  routed(shard: string): void {
+    this.#shard = shard;
   }
 
-  endWatch(): void {
-    this.#watchers--;
-    this.#switchStopwatch();
+  sent(): void {
+    if (this.#state === "answered") this.#enter("unanswered");
   }
 
-  /** Probes the shard of the last request, unless that request is still unanswered; see `ShardContact.probe`. */
+  /** The store has responded to any operation of the call. */
+  responded(): void {
+    this.#failure = undefined;
+    this.#enter("answered");
+    this.contact.responded();
+  }
+
+  queued(holder?: Client): void {
+    this.#holder = holder;
+    this.#wasBusy ||= holder !== undefined;
+    this.responded();
+  }
+
+  failed(error: unknown): void {
+    this.#failure = asError(error);
+    if (temporaryConditionOf(error) === undefined) this.sent();
+    else this.#enter("refused");
+  }
+
+  unavailable(error: unknown): void {
+    this.#failure = asError(error);
+    this.#enter("refused");
+  }
+
+  paused(pause: Pause): void {
+    this.#failure = pause;
+    this.#enter("refused");
+  }
+
+  /** Probes the shard of the last request, unless that request awaits a response itself; see `Contact.probe`. */
   probe(idleMs: number): void {
-    if (this.#name !== undefined && this.#reason === undefined) void this.contact.probe(this.#name, idleMs);
+    if (this.#name !== undefined && this.#state === "answered") void this.contact.probe(this.#name, idleMs);
   }
 
-  /** An attempt has failed with `refusal`, and the manager will make another. */
-  beginRetry(refusal: Error): void {
-    this.#refusal = refusal;
-    noteUnanswered(this);
+  /** Until `endWait`, a silence leaves out the time for which the event loop is blocked. */
+  beginWait(untilMs: number): void {
+    this.#waits++;
+    this.#untilMs = untilMs;
+    this.#switchStopwatch();
   }
 
-  endRetries(): void {
-    this.#refusal = undefined;
+  endWait(): void {
+    this.#waits--;
+    this.#switchStopwatch();
   }
 
-  /** Called when `waitMs` ends. */
-  atTimeout(storeWaitMs: number): TimeoutFacts {
-    const isOutage = !this.#isContention(storeWaitMs);
-    const hasResponded = this.#reason === undefined || (this.#wasBusy && this.explanation === NOT_ANSWERED);
-    const reason = isOutage && hasResponded ? "the store has stopped responding" : this.explanation;
-    return { holder: this.#holder, reason, isOutage, cycle: this.cycle };
-  }
-
-  /** Whether the failure is one that a mere reconnection cannot cause. */
-  get #hasRefused(): boolean {
-    const isCondition = this.failure !== undefined && this.failure !== "unavailable";
-    return this.isOutage === true || isCondition || this.lastRefusal !== undefined;
-  }
-
-  /** Whether the store has reported the lock as busy, and has not failed since. */
-  #isContention(storeWaitMs: number): boolean {
-    if (this.isOutage === true || this.silenceMs >= Math.min(MAX_RESPONSE_MS, storeWaitMs)) return false;
-    return this.#reason === undefined || (this.#wasBusy && !this.#hasRefused);
-  }
-
-  #beginSilence(): void {
-    this.#unansweredSinceMs = this.#contacts.stopwatch.nowMs();
-  }
-
-  #endSilence(): void {
-    this.#unansweredSinceMs = Infinity;
-    this.contact.noteResponse();
+  /** The only place that changes the state. */
+  #enter(next: State): void {
+    if (next === "answered") this.#sentAtMs = Infinity;
+    else if (this.#state === "answered") this.#sentAtMs = this.contacts.stopwatch.nowMs();
+    this.#state = next;
+    this.#switchStopwatch();
   }
 
   /** The stopwatch ticks while it runs, which a request that only waits for a busy lock does not need. */
   #switchStopwatch(): void {
-    const isNeeded = this.#watchers > 0 && this.#reason !== undefined;
+    const isNeeded = this.#waits > 0 && this.#state !== "answered";
     if (isNeeded === this.#runsStopwatch) return;
     this.#runsStopwatch = isNeeded;
-    if (isNeeded) this.#contacts.stopwatch.start();
-    else this.#contacts.stopwatch.stop();
+    if (isNeeded) this.contacts.stopwatch.start();
+    else this.contacts.stopwatch.stop();
   }
+}
+
+function asError(error: unknown): Error {
+  return error instanceof Error ? error : new Error(String(error));
 }

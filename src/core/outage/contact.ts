@@ -1,66 +1,73 @@
-/** Whether the store responds to a lock manager. An outage belongs to the connection, and outlasts any one request. */
+/** When the store last responded to a lock manager. An outage belongs to the connection, and outlasts any one call. */
+import type { Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
-import type { Engine } from "../contract/engine.ts";
-import type { Stopwatch } from "./stopwatch.ts";
+import type { Engine, Lease } from "../contract/engine.ts";
+import { deadlineMs } from "../contract/lease.ts";
+import { Stopwatch } from "./stopwatch.ts";
 
-/** A healthy store can take this long to respond, so a shorter silence is no evidence of an outage. */
-export const MAX_RESPONSE_MS = 1_000;
 /** A Redis Cluster has far fewer shards, but their addresses can keep changing. */
 const MAX_SHARDS = 2_000;
+/** An earlier release may have been unanswered only because the event loop was blocked. */
+const MIN_RELEASE_WAIT_MS = 200;
 
 /** The shards of a store fail independently. A store without shards has one, whose name is empty. */
-export class StoreContacts {
+export class Contacts {
+  readonly clock: Clock;
+  readonly alarms: Alarms;
   readonly stopwatch: Stopwatch;
   readonly #engine: Engine;
-  readonly #shards = new Map<string, ShardContact>();
+  readonly #shards = new Map<string, Contact>();
 
-  constructor(engine: Engine, stopwatch: Stopwatch) {
-    this.stopwatch = stopwatch;
+  constructor(engine: Engine, alarms: Alarms) {
+    this.clock = engine.clock;
+    this.alarms = alarms;
+    this.stopwatch = new Stopwatch(engine.clock, alarms);
     this.#engine = engine;
   }
 
-  of(shard: string = ""): ShardContact {
+  of(shard: string): Contact {
     const known = this.#shards.get(shard);
     if (known !== undefined) return known;
     if (this.#shards.size === MAX_SHARDS) this.#shards.clear();
-    const contact = new ShardContact(this.#engine, this.stopwatch);
+    const contact = new Contact(this.#engine, this.stopwatch);
     this.#shards.set(shard, contact);
     return contact;
   }
 }
 
-/** Times are those of the stopwatch, unless they are marked as monotonic. */
-export class ShardContact {
+/** The contact with one shard. Times are those of the stopwatch, unless they are marked as monotonic. */
+export class Contact {
   readonly #engine: Engine;
   readonly #stopwatch: Stopwatch;
   /** The time of the last response to a request or a probe. */
   #heardAtMs = -Infinity;
+  /** The time of the last response to a request. A probe does not count, because a read can succeed where writes hang. */
   #servedAtMs = -Infinity;
   /** When the last probe ended; `Infinity` while one is in flight. */
   #probedAtMs = -Infinity;
+  /** When the first probe since the last response was sent, or `Infinity`. */
   #probingSinceMs = Infinity;
   /** When the first release since the last response began, or `Infinity`. Monotonic. */
-  releasingSinceMs: number = Infinity;
+  #releasingSinceMs = Infinity;
 
   constructor(engine: Engine, stopwatch: Stopwatch) {
     this.#engine = engine;
     this.#stopwatch = stopwatch;
   }
 
-  /** When the first probe since the last response was sent, or `Infinity`. */
-  get probingSinceMs(): number {
-    return this.#probingSinceMs;
-  }
-
-  /** When the shard last responded to a request. A probe does not count, because a read can succeed where writes hang. */
-  get servedAtMs(): number {
-    return this.#servedAtMs;
-  }
-
-  noteResponse(): void {
-    this.#noteHeard();
+  /** The shard has responded to a request. */
+  responded(): void {
+    this.#heard();
     this.#servedAtMs = this.#heardAtMs;
-    this.releasingSinceMs = Infinity;
+    this.#releasingSinceMs = Infinity;
+  }
+
+  /** For how long the probes, or a call that has been waiting for a response since `sentAtMs`, have had none. */
+  silenceMs(sentAtMs: number, hasFailed: boolean): number {
+    // A store that is working through a burst of requests is available, although the last of them wait long.
+    const sinceMs = hasFailed ? sentAtMs : Math.max(sentAtMs, this.#servedAtMs);
+    return Math.max(0, this.#stopwatch.nowMs() - Math.min(sinceMs, this.#probingSinceMs));
   }
 
   /**
@@ -76,15 +83,33 @@ export class ShardContact {
     stopwatch.start();
     try {
       await this.#engine.inspect(name, { holdersOnly: true });
-      this.#noteHeard();
+      this.#heard();
     } catch (error) {
-      if (!isRetryable(error)) this.#noteHeard();
+      if (!isRetryable(error)) this.#heard();
     }
     stopwatch.stop();
     this.#probedAtMs = stopwatch.nowMs();
   }
 
-  #noteHeard(): void {
+  /**
+   * Returns how much of `releaseWaitMs` is left for the release of `lease`. The releases of one outage share that time,
+   * or nested locks would each hold back the result for that long. With `isSent`, that release began earlier.
+   */
+  beginRelease(lease: Lease, releaseWaitMs: number, isSent: boolean): number {
+    const nowMs = this.#engine.clock.monotonicMs();
+    // A renewal is a response too.
+    const sinceMs = this.#releasingSinceMs < lease.from.monoMs ? nowMs : Math.min(this.#releasingSinceMs, nowMs);
+    // Otherwise no confirmation would follow.
+    if (!isSent && nowMs < deadlineMs(lease)) this.#releasingSinceMs = sinceMs;
+    return Math.max(MIN_RELEASE_WAIT_MS, releaseWaitMs - (nowMs - sinceMs));
+  }
+
+  /** The engine has completed the release of `lease`. It also does that without a response, when the lease expires. */
+  endRelease(lease: Lease): void {
+    if (this.#engine.clock.monotonicMs() < deadlineMs(lease)) this.#releasingSinceMs = Infinity;
+  }
+
+  #heard(): void {
     this.#heardAtMs = this.#stopwatch.nowMs();
     this.#probingSinceMs = Infinity;
   }

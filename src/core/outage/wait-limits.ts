@@ -2,6 +2,8 @@
 
 /** The default for a call that does not wait, and for a release. With the call's own work, that is under five seconds. */
 export const SHORT_STORE_WAIT_MS = 4_000;
+/** The shortest `storeWaitMs`, and the shortest interval between probes. */
+export const MIN_STORE_WAIT_MS = 250;
 /** An outage of a minute, and the time that a client needs to notice its end and to reconnect. */
 const OUTAGE_MS = 90_000;
 /** The least time that is allowed for a store to recover. */

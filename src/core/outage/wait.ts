@@ -1,14 +1,16 @@
-/** Enforces `waitMs` and `storeWaitMs`. The request retries without a limit of its own, until this ends it. */
-import type { Alarm, Alarms } from "../../runtime/alarms.ts";
-import type { Clock } from "../../runtime/clock.ts";
-import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
-import type { WaitLimits } from "./wait-limits.ts";
-import type { Stopwatch } from "./stopwatch.ts";
-import { MAX_RESPONSE_MS } from "./contact.ts";
-import type { WatchedObstacle } from "./call-progress.ts";
+/**
+ * Enforces `waitMs` and `storeWaitMs`, and decides whether a busy lock or an outage has ended a wait. A request retries
+ * without a limit of its own, until this ends it.
+ */
+import type { Alarm } from "../../runtime/alarms.ts";
+import { EngineUnavailableError, LockTimeoutError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { labelled } from "../contract/client-label.ts";
+import type { Client } from "../contract/client.ts";
+import type { CallProgress } from "./call-progress.ts";
+import { MIN_STORE_WAIT_MS, type WaitLimits } from "./wait-limits.ts";
 
-/** The shortest `storeWaitMs`, and the shortest interval between probes. */
-export const MIN_STORE_WAIT_MS = 250;
+/** A healthy store can take this long to respond, so a shorter silence is no evidence of an outage. */
+const MAX_RESPONSE_MS = 1_000;
 /** The store is probed when it has not been heard from for this share of `storeWaitMs`. */
 const IDLE_SHARE = 0.1;
 /** A waiter probes this long before its `waitMs` ends, so that a store that has fallen silent is not taken for a holder. */
@@ -16,33 +18,18 @@ export const LAST_PROBE_MS: number = MAX_RESPONSE_MS + MIN_STORE_WAIT_MS;
 /** How often a timeout that has been postponed is considered again. */
 const POSTPONE_MS = 25;
 
-interface Call {
+export interface Call {
+  readonly name: string;
+  readonly client: Client;
   readonly limits: WaitLimits;
-  readonly obstacle: WatchedObstacle;
+  readonly progress: CallProgress;
 }
 
-export interface Timing {
-  readonly clock: Clock;
-  readonly alarms: Alarms;
-  readonly stopwatch: Stopwatch;
-}
-
-const expiredWaits = new WeakMap<object, number>();
-
-/** If `error` reports the end of a `storeWaitMs`, returns its length. Such an error must not be retried. */
-export function expiredStoreWaitMs(error: unknown): number | undefined {
-  return error instanceof Error ? expiredWaits.get(error) : undefined;
-}
-
-/**
- * Watches both limits of one call with a single alarm. Calls `expire` without an error at `untilMs` (monotonic), the end
- * of `waitMs`, and with one when the store has been unavailable for `storeWaitMs` without interruption.
- */
-export class WaitWatch {
+/** Watches both limits of one step of a call with a single alarm, until `end`. */
+export class Wait {
   readonly #call: Call;
   readonly #untilMs: number;
-  readonly #timing: Timing;
-  readonly #expire: (storeError?: Error) => void;
+  readonly #controller = new AbortController();
   /** How far the stopwatch was behind the clock when the first step of the call began. */
   readonly #firstLagMs: number;
   /** When `storeWaitMs` began. On the stopwatch. */
@@ -52,56 +39,69 @@ export class WaitWatch {
   #endCheckMs: number;
   #alarm: Alarm | undefined;
 
-  constructor(call: Call, untilMs: number, timing: Timing, expire: (storeError?: Error) => void) {
+  /** `untilMs` is the end of `waitMs`, which the steps of a call share. Monotonic. */
+  constructor(call: Call, untilMs: number) {
+    const { progress } = call;
+    const { clock, stopwatch } = progress.contacts;
     this.#call = call;
     this.#untilMs = untilMs;
-    this.#timing = timing;
-    this.#expire = expire;
-    const nowMs = timing.clock.monotonicMs();
-    this.#startMs = timing.stopwatch.nowMs(nowMs);
-    this.#firstLagMs = nowMs - this.#startMs - call.obstacle.blockedMs;
+    progress.beginWait(untilMs);
+    const nowMs = clock.monotonicMs();
+    this.#startMs = stopwatch.nowMs(nowMs);
+    this.#firstLagMs = nowMs - this.#startMs - progress.blockedMs;
     this.#storeCheckMs = nowMs + this.#storePauseMs(0);
     this.#endCheckMs = untilMs - LAST_PROBE_MS > nowMs ? untilMs - LAST_PROBE_MS : untilMs;
     this.#schedule();
   }
 
-  cancel(): void {
+  /** Aborts at the end of `waitMs`, or when the store has been unavailable for `storeWaitMs` without interruption. */
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  abort(reason: unknown): void {
+    this.#controller.abort(reason);
+  }
+
+  end(): void {
+    const { progress } = this.#call;
+    const { clock, stopwatch } = progress.contacts;
     this.#alarm?.cancel();
+    progress.endWait();
     if (this.#untilMs === Infinity) return;
-    const nowMs = this.#timing.clock.monotonicMs();
-    this.#call.obstacle.blockedMs = nowMs - this.#timing.stopwatch.nowMs(nowMs) - this.#firstLagMs;
+    const nowMs = clock.monotonicMs();
+    progress.blockedMs = nowMs - stopwatch.nowMs(nowMs) - this.#firstLagMs;
   }
 
   #schedule(): void {
     const atMs = Math.min(this.#endCheckMs, this.#storeCheckMs);
     if (atMs === Infinity) return;
-    this.#alarm = this.#timing.alarms.set(atMs, () =>
-      atMs === this.#endCheckMs ? this.#checkEnd() : this.#checkStore(),
-    );
+    const { alarms } = this.#call.progress.contacts;
+    this.#alarm = alarms.set(atMs, () => (atMs === this.#endCheckMs ? this.#checkEnd() : this.#checkStore()));
   }
 
   /** A timeout without any response is an outage, so the store gets back the time for which the event loop was blocked. */
   #checkEnd(): void {
-    const { clock, stopwatch } = this.#timing;
-    const { obstacle } = this.#call;
+    const { progress } = this.#call;
+    const { clock, stopwatch } = progress.contacts;
     if (this.#endCheckMs < this.#untilMs) {
-      obstacle.probe(MIN_STORE_WAIT_MS);
+      progress.probe(MIN_STORE_WAIT_MS);
       this.#endCheckMs = this.#untilMs;
     } else {
       const owedMs = Math.floor(this.#untilMs - this.#firstLagMs - stopwatch.nowMs());
-      if (owedMs <= 0 || !obstacle.isUndecided) return this.#expire();
+      if (owedMs <= 0 || !isUndecided(progress)) return this.abort(timeoutError(this.#call));
       this.#endCheckMs = clock.monotonicMs() + Math.min(owedMs, POSTPONE_MS);
     }
     this.#schedule();
   }
 
   #checkStore(): void {
-    const { clock, stopwatch } = this.#timing;
-    const { limits, obstacle } = this.#call;
-    if (limits.outlastsRecovery && obstacle.isRecovering) this.#startMs = stopwatch.nowMs();
-    const waitedMs = Math.ceil(Math.min(stopwatch.nowMs() - this.#startMs, obstacle.silenceMs));
-    if (waitedMs >= limits.storeWaitMs) return this.#expire(storeWaitError(this.#call));
-    obstacle.probe(this.#idleMs);
+    const { limits, progress } = this.#call;
+    const { clock, stopwatch } = progress.contacts;
+    if (limits.outlastsRecovery && progress.isPaused) this.#startMs = stopwatch.nowMs();
+    const waitedMs = Math.ceil(Math.min(stopwatch.nowMs() - this.#startMs, progress.silenceMs));
+    if (waitedMs >= limits.storeWaitMs) return this.abort(storeWaitError(this.#call));
+    progress.probe(this.#idleMs);
     this.#storeCheckMs = clock.monotonicMs() + this.#storePauseMs(waitedMs);
     this.#schedule();
   }
@@ -116,10 +116,48 @@ export class WaitWatch {
   }
 }
 
-function storeWaitError({ limits: { storeWaitMs }, obstacle }: Call): EngineUnavailableError {
-  const { explanation = NOT_ANSWERED, lastRefusal: cause } = obstacle;
-  const message = `the store was unavailable for ${storeWaitMs} ms (storeWaitMs): ${explanation}`;
+/** The store has neither reported the lock as busy nor refused, but could still respond in the time of a healthy one. */
+export function isUndecided({ state, wasBusy, silenceMs }: CallProgress): boolean {
+  return state === "unanswered" && !wasBusy && silenceMs < MAX_RESPONSE_MS;
+}
+
+/** Whether the store has reported the lock as busy, and has neither refused nor fallen silent since. */
+function isContention({ limits, progress: { state, wasBusy, silenceMs } }: Call): boolean {
+  if (silenceMs >= Math.min(MAX_RESPONSE_MS, limits.storeWaitMs)) return false;
+  return state === "answered" || (state === "unanswered" && wasBusy);
+}
+
+/** The error of a call whose `waitMs` ends now. A caller that only shares the request is not part of its deadlock. */
+export function timeoutError(call: Call, isOwn: boolean = true): LockTimeoutError | EngineUnavailableError {
+  const { name, client, progress } = call;
+  const { waitMs } = call.limits;
+  if (!isContention(call))
+    return new EngineUnavailableError(
+      `the store was still unavailable after waiting ${waitMs} ms: ${causeOf(progress)}`,
+    );
+  const holder = progress.holder && labelled(progress.holder);
+  if (progress.state !== "answered")
+    return new LockTimeoutError(name, waitMs, holder, progress.failure?.message ?? NOT_ANSWERED);
+  const reason = holder?.clientId === client.clientId ? `held by this process (${holder.label})` : undefined;
+  return new LockTimeoutError(name, waitMs, holder, reason, isOwn ? progress.cycle : undefined);
+}
+
+const expiredWaits = new WeakMap<object, number>();
+
+/** If `error` reports the end of a `storeWaitMs`, returns its length. Such an error must not be retried. */
+export function expiredStoreWaitMs(error: unknown): number | undefined {
+  return error instanceof Error ? expiredWaits.get(error) : undefined;
+}
+
+function storeWaitError({ limits: { storeWaitMs }, progress }: Call): EngineUnavailableError {
+  const { failure: cause } = progress;
+  const message = `the store was unavailable for ${storeWaitMs} ms (storeWaitMs): ${causeOf(progress)}`;
   const error = new EngineUnavailableError(message, cause && { cause });
   expiredWaits.set(error, storeWaitMs);
   return error;
+}
+
+/** The most specific description of an outage. */
+function causeOf({ failure, state, wasBusy }: CallProgress): string {
+  return failure?.message ?? (state === "answered" || wasBusy ? "the store has stopped responding" : NOT_ANSWERED);
 }

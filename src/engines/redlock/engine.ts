@@ -175,7 +175,7 @@ export class RedlockEngine implements Engine {
       sinceMs: this.clock.wallMs(),
       pendingTtlMs: Math.min(spec.ttlMs, MAX_ANNOUNCEMENT_MS),
       value: spec.value,
-      obstacle: spec.obstacle,
+      progress: spec.progress,
       onTurn: undefined,
     };
     const queue = this.#localQueues.get(spec.name) ?? new LocalQueue(parts, spec.name, spec.client);

@@ -6,7 +6,6 @@ import { type ConfigError, EngineUnavailableError } from "../../runtime/errors.t
 import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
-import { noteFailure, noteHolder, noteResponse } from "../../core/contract/obstacle.ts";
 import { outlasts } from "../../core/contract/wait-policy.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { QuorumAttempt, type AttemptResult } from "./acquire.ts";
@@ -253,7 +252,7 @@ export class Acquisition {
       this.#wasUnanswered ||= result.state === "silent";
       const released = release(!retries);
       if (!retries && result.state === "silent") this.#cleanup = Promise.all([this.#cleanup, released]);
-      this.#note(result);
+      this.#report(result);
       return result;
     }
     const lease = { from: result.from, ttlMs };
@@ -274,14 +273,12 @@ export class Acquisition {
     return TOO_SLOW;
   }
 
-  /** Records the reason for a timeout error. */
-  #note(failure: Failure): void {
-    const { obstacle } = this.#spec;
-    if (obstacle === undefined || this.#isBlockedBySelf(failure)) return;
-    if (failure.state === "busy") noteResponse(obstacle);
-    else noteFailure(obstacle, this.#configError ?? this.#parts.group.outage(failure.why).message);
-    const holder = failure.state === "busy" ? failure.holder : undefined;
-    noteHolder(obstacle, holder ? (JSON.parse(holder) as Client) : undefined);
+  #report(failure: Failure): void {
+    const { progress } = this.#spec;
+    if (progress === undefined || this.#isBlockedBySelf(failure)) return;
+    if (failure.state === "busy") progress.queued(failure.holder ? (JSON.parse(failure.holder) as Client) : undefined);
+    else
+      progress.failed(this.#configError ?? new EngineUnavailableError(this.#parts.group.outage(failure.why).message));
   }
 
   /** Waits before the next attempt, or throws if a retry is pointless. */
@@ -291,7 +288,7 @@ export class Acquisition {
     this.#configError = configError;
     if (configError !== undefined) {
       if (!outlasts(this.#spec, configError)) throw configError;
-      noteFailure(this.#spec.obstacle, configError);
+      this.#spec.progress?.failed(configError);
     }
     if (outdated && configError === undefined) {
       this.#withoutVotesSinceMs ??= this.#now();

@@ -4,9 +4,9 @@
  */
 import type { Alarm } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
-import type { Client, Obstacle } from "../../core/contract/engine.ts";
+import type { Client } from "../../core/contract/engine.ts";
 import { waitAfterReplyMs } from "../../core/contract/lease.ts";
-import { noteOutage, noteResponse, noteUnanswered } from "../../core/contract/obstacle.ts";
+import type { Progress } from "../../core/contract/progress.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
 import type { Claim } from "./reserve.ts";
 import type { NodeGroup } from "./node-group.ts";
@@ -35,7 +35,7 @@ export interface LocalRequest {
   readonly pendingTtlMs: number;
   /** Published with the request. */
   readonly value: string | undefined;
-  readonly obstacle: Obstacle | undefined;
+  readonly progress: Progress | undefined;
   /** Called when the request becomes the first. */
   onTurn: (() => void) | undefined;
 }
@@ -71,8 +71,8 @@ export class LocalQueue {
   /** Set while the first request meets an outage. It applies to those behind it as well. */
   allowance: ReconnectAllowance | undefined;
   #outage: Error | undefined;
-  /** Whether `confirm` has obstacles to clear. */
-  #isFailureNoted = false;
+  /** Whether a request has been reported as unanswered since the last `confirm`. */
+  #hasUnanswered = false;
 
   constructor(parts: LocalQueueParts, name: string, client: Client) {
     this.#parts = parts;
@@ -96,15 +96,16 @@ export class LocalQueue {
 
   join(request: LocalRequest): void {
     this.#requests.push(request);
-    if (!this.isResponding) this.#noteFailure(request);
+    if (!this.isResponding) this.#reportUnanswered(request);
     const rank = request.value === undefined ? this.#requests.length : this.#withValue.add(request).size;
     if (this.#isAnnounced && rank <= MAX_SHOWN) void this.#announce();
   }
 
   /** A majority has responded to the first request. */
   confirm(): void {
-    if (this.#isFailureNoted) for (const { obstacle } of this.#requests) noteResponse(obstacle);
-    this.#isFailureNoted = false;
+    // The first request reports its own attempts.
+    if (this.#hasUnanswered) for (const { progress } of this.#requests.slice(1)) progress?.queued();
+    this.#hasUnanswered = false;
     this.isConfirmed = true;
     this.allowance = undefined;
     this.#outage = undefined;
@@ -113,14 +114,13 @@ export class LocalQueue {
   /** Until `confirm`, a request that times out reports an outage instead of a busy lock. */
   setOutage(error: Error): void {
     this.#outage = error;
-    for (const request of this.#requests) this.#noteFailure(request);
+    for (const request of this.#requests) this.#reportUnanswered(request);
   }
 
-  #noteFailure({ obstacle }: LocalRequest): void {
-    if (obstacle === undefined) return;
-    this.#isFailureNoted = true;
-    if (this.#outage === undefined) noteUnanswered(obstacle);
-    else noteOutage(obstacle, this.#outage);
+  #reportUnanswered({ progress }: LocalRequest): void {
+    this.#hasUnanswered = true;
+    if (this.#outage === undefined) progress?.sent();
+    else progress?.unavailable(this.#outage);
   }
 
   leave(request: LocalRequest): void {

@@ -8,7 +8,6 @@ import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
-import { noteUnanswered } from "../../core/contract/obstacle.ts";
 import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
@@ -78,7 +77,7 @@ export class ZooKeeperEngine implements Engine {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
       if (!spec.isInner) this.#withdrawing.signal.throwIfAborted();
-      if (spec.wait) noteUnanswered(spec.obstacle);
+      if (spec.wait) spec.progress?.sent();
       const session = this.#sessions.current;
       const request = session && this.#begin(session, spec);
       try {

@@ -93,7 +93,7 @@ export class FairRequest extends LockRequest {
       const last = queueOf(children).at(-1);
       if (last === undefined) return "front";
       if (!this.spec.wait) return "busy";
-      this.noteHolder(undefined);
+      this.reportQueued(undefined);
       this.throwIfWithdrawn();
       this.#watcher ??= new NodeWatcher(this.session, {
         nodeDeleted: (path) => path === own.path && own.queue.nodeDeleted(path),
@@ -113,7 +113,7 @@ export class FairRequest extends LockRequest {
     // Behind another waiter of this session, the listing is deferred until that one leaves, and then serves many
     // requests.
     if (wait && (state === "busy" || queue.hasWaiters))
-      return queue.wait(own, own.path, (data) => this.noteHolder(data));
+      return queue.wait(own, own.path, (data) => this.reportQueued(data));
     // An older view may contain requests that were deleted before this one was made.
     return queue.view.isListedSince(own.mark) ? "busy" : queue.view.list().then(() => this.#waitForFront(own));
   }

@@ -3,7 +3,6 @@
  * are deleted afterwards.
  */
 import type { Client, Grant, RequestSpec } from "../../core/contract/engine.ts";
-import { noteHolder, noteResponse } from "../../core/contract/obstacle.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
@@ -46,12 +45,9 @@ export abstract class LockRequest {
   }
 
   /** Called when the request has to wait. `data` is that of the holder's node, if known, for the timeout message. */
-  protected noteHolder(data: string | undefined): void {
+  protected reportQueued(data: string | undefined): void {
     this.wasQueued = true;
-    const { obstacle } = this.spec;
-    if (obstacle === undefined) return;
-    noteHolder(obstacle, data === undefined ? undefined : parseClient(data));
-    noteResponse(obstacle);
+    this.spec.progress?.queued(data === undefined ? undefined : parseClient(data));
   }
 
   /** Resolves to null if the lock is busy and the request must not wait. Rejects with the signal's reason on abort. */

@@ -55,7 +55,7 @@ export class UnfairRequest extends LockRequest {
     this.#waitingPath = `${this.#container}/${this.#requestId}-waiting`;
     this.#watcher = new NodeWatcher(session, {
       nodeRead: (path, data) => {
-        if (path.endsWith(`/${HELD}`)) this.noteHolder(parseHeldData(data).client);
+        if (path.endsWith(`/${HELD}`)) this.reportQueued(parseHeldData(data).client);
       },
     });
   }
@@ -66,7 +66,7 @@ export class UnfairRequest extends LockRequest {
       const holder = await this.#findHolder();
       if (this.#isOurs(holder)) return this.#heldNode(holder);
       if (!this.spec.wait) return null;
-      this.noteHolder(parseHeldData(holder.data).client);
+      this.reportQueued(parseHeldData(holder.data).client);
       await this.#listAsWaiting();
       await this.#watcher.nextChange([this.#heldPath], this.#waitingPath);
       this.throwIfWithdrawn();

@@ -77,7 +77,7 @@ async function prepareInTime<T>(
   { resolved, attempt, state }: JobCall<T>,
   run: LockedRun,
 ): Promise<NotRun | RunRecorder> {
-  const { obstacle } = resolved;
+  const { progress } = resolved;
   const ms = resolved.limits.storeWaitMs;
   const work = (signal: AbortSignal): Promise<NotRun | RunRecorder> => {
     // The caller must not wait a second time, for the release.
@@ -85,7 +85,7 @@ async function prepareInTime<T>(
       state.enter("abandoned");
       state.early.reject(signal.reason);
     });
-    return unlessAborted(prepare(run, { ...run.limits, storeWait: { ms, signal, obstacle } }, attempt), signal);
+    return unlessAborted(prepare(run, { ...run.limits, storeWait: { ms, signal, progress } }, attempt), signal);
   };
   return await run.requests.inTime({ ...resolved, signal: undefined }, work, Infinity);
 }

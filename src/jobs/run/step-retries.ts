@@ -3,8 +3,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ClientClosedError, warnOfClosedClient } from "../../runtime/closed-client.ts";
 import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.ts";
-import type { Obstacle } from "../../core/contract/engine.ts";
-import { noteFailure, noteResponse } from "../../core/contract/obstacle.ts";
+import type { CallProgress } from "../../core/outage/call-progress.ts";
 import { retry } from "../../core/outage/retry.ts";
 import { maxPauseMs } from "../../core/contract/wait-policy.ts";
 import type { ManagedEngine } from "../../core/locks/manager/managed-engine.ts";
@@ -23,7 +22,7 @@ export interface StepLimits {
   readonly storeWait?: {
     readonly ms: number;
     readonly signal: AbortSignal;
-    readonly obstacle: Obstacle;
+    readonly progress: CallProgress;
   };
 }
 
@@ -41,7 +40,7 @@ export async function retryStep<T>(limits: StepLimits, operation: () => Promise<
     const isExhausted = failures >= MIN_ATTEMPTS && clock.monotonicMs() >= untilMs;
     if (isBackpressure(error) && mayWait()) engine.warnOfRetry(error);
     else if (!isRetryable(error) || isExhausted) return false;
-    noteFailure(storeWait?.obstacle, error);
+    storeWait?.progress.failed(error);
     return true;
   };
   const backoff = new Backoff(clock, 50, maxPauseMs(2_000, storeWait?.ms));
@@ -49,6 +48,6 @@ export async function retryStep<T>(limits: StepLimits, operation: () => Promise<
     storeWait?.signal.throwIfAborted();
     return operation();
   });
-  noteResponse(storeWait?.obstacle);
+  storeWait?.progress.responded();
   return result;
 }

@@ -7,7 +7,7 @@ import { NodeGrant } from "../../../src/engines/zookeeper/grant.ts";
 import { indexOf, parseName, queueOf } from "../../../src/engines/zookeeper/node-name.ts";
 import { AGAIN } from "../../../src/engines/zookeeper/request.ts";
 import { UnfairRequest } from "../../../src/engines/zookeeper/unfair-request.ts";
-import { observe } from "../../core/scripted-calls.ts";
+import { observe, recordedProgress } from "../../core/scripted-calls.ts";
 import {
   failure,
   listing,
@@ -200,14 +200,17 @@ test("a request that is aborted at any step of an overflow only cleans up", asyn
 test("behind a sealed container, a request watches its last node, and notices the loss of its own", async () => {
   for (const ending of ["granted", "aborted", "deleted"]) {
     const { clock, calls, controller, start, created } = stage();
-    const obstacle = {};
-    const outcome = start(FairRequest, { obstacle });
+    const progress = recordedProgress();
+    const outcome = start(FairRequest, { progress });
     await created(OVERFLOW);
     await calls.answer("create");
     await calls.answer("delete");
     await created(0);
     await calls.answer("getChildren", nodes(4, 5, 6));
-    assert.deepEqual([(await calls.expect("getData"))[0].args[0], obstacle.isOutage], [path(6), false]);
+    assert.deepEqual(
+      [(await calls.expect("getData"))[0].args[0], progress.reports],
+      [path(6), [["queued", undefined]]],
+    );
     await clock.advance(1_000);
     const [own, last] = await calls.expect("getData", "getData");
     if (ending === "aborted") controller.abort();
@@ -344,15 +347,15 @@ test("an unfair request deletes its waiting node only if that may exist", async 
 test("an unfair waiter does not take itself for the holder, and leaves no watch or container behind", async (t) => {
   const { clock, calls, session, start } = stage();
   const spies = ["enter", "leave"].map((name) => t.mock.method(session.containers, name));
-  const obstacle = {};
-  const outcome = start(UnfairRequest, { obstacle });
+  const progress = recordedProgress();
+  const outcome = start(UnfairRequest, { progress });
   const [held, own] = await attempt(calls, failure("NODE_EXISTS"));
   assert.deepEqual([held.path, own.path], ["/r/x/held", `/r/x/${held.data.split(" ")[0]}-held`]);
   await calls.answer("create");
   await clock.advance(1_000);
   const [holder, waiting] = await calls.expect("getData", "getData", "getData");
   await waiting.answer({ data: '{"pid":1}' });
-  assert.equal(obstacle.holder.pid, 2);
+  assert.equal(progress.reports.at(-1)[1].pid, 2);
   notify(holder, "deleted");
   await attempt(calls);
   await calls.expect("removeWatches");

@@ -8,7 +8,7 @@ import { QueueView } from "../../../src/engines/zookeeper/queue-view.ts";
 import { AGAIN, clientData, parseClient } from "../../../src/engines/zookeeper/request.ts";
 import { isWaiting, parseHeldData, UnfairRequest } from "../../../src/engines/zookeeper/unfair-request.ts";
 import { instant } from "../../../src/runtime/clock.ts";
-import { observe } from "../../core/scripted-calls.ts";
+import { observe, recordedProgress } from "../../core/scripted-calls.ts";
 import {
   CLIENT,
   failure,
@@ -114,18 +114,18 @@ test("a waiter whose predecessor leaves checks the rest, unless an exclusive hol
     ["lock-0000000002", "changed", false],
   ]) {
     const { calls, start, created } = stage();
-    const obstacle = { isOutage: true, reason: "down" };
-    const outcome = start(FairRequest, { obstacle });
+    const progress = recordedProgress();
+    const outcome = start(FairRequest, { progress });
     const own = await created(3, [other(1), predecessor]);
     let [read] = await calls.expect("getData");
     await read.answer({ data: clientData(SPEC) });
-    assert.deepEqual(obstacle, { isOutage: false, reason: undefined, failure: undefined, holder: undefined });
+    assert.deepEqual(progress.reports, [["queued", undefined]]);
     notify(read, event);
     if (!isGranted) {
       await calls.answer("getChildren", listing(other(1), own));
       [read] = await calls.expect("getData");
       await read.answer({ data: clientData(SPEC) });
-      assert.deepEqual([outcome.state, obstacle.holder], ["pending", CLIENT]);
+      assert.deepEqual([outcome.state, progress.reports.at(-1)], ["pending", ["queued", CLIENT]]);
       notify(read, "deleted");
     }
     await calls.expect();
@@ -308,8 +308,8 @@ test("an unfair waiter is listed once, and removes its nodes after a failure or 
     [failure("NODE_EXISTS"), false],
   ]) {
     const { calls, controller, start } = stage();
-    const obstacle = {};
-    const outcome = start(UnfairRequest, { obstacle });
+    const progress = recordedProgress();
+    const outcome = start(UnfairRequest, { progress });
     async function attempt(code) {
       const [create, read] = await calls.expect("multi", "getData");
       await create.answer(failure(code));
@@ -318,12 +318,12 @@ test("an unfair waiter is listed once, and removes its nodes after a failure or 
     }
     await attempt("NODE_EXISTS");
     const [path, , options] = await calls.answer("create", listed);
-    assert.deepEqual([obstacle.holder, options], [CLIENT, { mode: "ephemeral", acl: "acl" }]);
+    assert.deepEqual([progress.reports.at(-1), options], [["queued", CLIENT], { mode: "ephemeral", acl: "acl" }]);
     await calls.answer("getData", failure("NO_NODE"));
     assert.deepEqual((await attempt(isAborted ? "NODE_EXISTS" : "QUOTA_EXCEEDED"))[2], { kind: "delete", path });
     if (isAborted) {
       await calls.answer("getData", { data: `${OTHER} {"pid":2}` });
-      assert.equal(obstacle.holder.pid, 2);
+      assert.equal(progress.reports.at(-1)[1].pid, 2);
       controller.abort();
     } else await calls.answer("exists", STAT);
     await calls.expect(...(isAborted ? ["removeWatches"] : []), "multi", "delete");

@@ -101,7 +101,7 @@ export class DeadlockDetector {
     request: (resolved: ResolvedRequest) => Promise<T>,
   ): Promise<T> {
     const { resolved } = given;
-    const { signal, obstacle } = resolved;
+    const { signal, progress } = resolved;
     const order = ++this.#lastId;
     const id = `${Math.floor(this.#keeper.clock.wallMs()).toString(36)}.${order.toString(36)}`;
     const rejection = mayReject(given, holds) ? new AbortController() : undefined;
@@ -126,7 +126,7 @@ export class DeadlockDetector {
     this.#schedule(wait);
     try {
       const result = await request({ ...resolved, value, signal: rejection?.signal ?? signal });
-      obstacle.cycle = undefined;
+      progress.cycle = undefined;
       return result;
     } finally {
       signal?.removeEventListener("abort", onAbort);
@@ -195,7 +195,7 @@ export class DeadlockDetector {
   /** Reports a cycle of turns, or returns new proxies for the requests in the store that `start` depends on. */
   #followTurn(start: Wait): Wait[] {
     const proxies: Wait[] = [];
-    if (!start.proxies?.size) start.resolved.obstacle.cycle = undefined;
+    if (!start.proxies?.size) start.resolved.progress.cycle = undefined;
     for (const path of pathsFrom(start, this.#waits)) {
       const last = path.at(-1) as Wait;
       // The members of a path share their fate, and the latest one that allows rejection is its victim.
@@ -236,7 +236,7 @@ export class DeadlockDetector {
     const isEnding = path.some(({ rejection }) => rejection?.signal.aborted);
     for (const [index, member] of path.entries()) {
       const cycle = whole && [...whole.slice(index), ...whole.slice(0, index)];
-      member.resolved.obstacle.cycle = cycle;
+      member.resolved.progress.cycle = cycle;
       if (cycle === undefined || isEnding || member.rejection !== wait.rejection) continue;
       if (member.rejection === undefined) this.#warn(member, cycle);
       else if (isVictim) this.#reject(member, cycle);
@@ -276,7 +276,7 @@ export class DeadlockDetector {
     wait.unpublished = wait.unpublished.filter((hold) => !published.has(hold));
     wait.supplements.push(withdrawal);
     wait.intervalMs = MIN_CHECK_MS;
-    const spec = { ...specOf(wait.resolved, true, true), value, minHoldMs: 0, obstacle: undefined };
+    const spec = { ...specOf(wait.resolved, true, true), value, minHoldMs: 0, progress: undefined };
     const request = this.#keeper.engine.request(spec, withdrawal.signal).then((grant) => grant?.discard());
     const ended = (): void => {
       wait.unpublished = [...wait.unpublished, ...published];

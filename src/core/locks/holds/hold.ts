@@ -16,15 +16,13 @@ import { refresh } from "./freshness.ts";
 import { textOf } from "./hand-over.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
 import type { Lifecycle } from "../manager/lifecycle.ts";
-import type { ShardContact } from "../../outage/contact.ts";
+import type { Contact } from "../../outage/contact.ts";
 import { checkHandOver, checkRenewal, checkTtl, type RenewOptions, type ResolvedRequest } from "../options.ts";
 
 /** An alarm that fires this late indicates a blocked event loop. */
 const LATE_MS = 100;
 /** How long a shutdown waits for the former holder to pass on the text of `handOver`. */
 const PASS_ON_MS = 5_000;
-/** An earlier release may have been unanswered only because the event loop was blocked. */
-const MIN_RELEASE_WAIT_MS = 200;
 /** A job can wait in its queue far longer than a lease lasts. */
 const DEFAULT_TRANSFER_MS = 3_600_000;
 
@@ -60,7 +58,7 @@ export class Hold {
   readonly #weight: number | undefined;
   readonly #maxHoldMs: number;
   readonly #releaseWaitMs: number;
-  readonly #contact: ShardContact;
+  readonly #contact: Contact;
   #state: State = "held";
   /** Set on the way to `expiring`. */
   #loss: LockLostError | undefined;
@@ -93,7 +91,7 @@ export class Hold {
     this.#weight = resolved.weight;
     this.#maxHoldMs = resolved.maxHoldMs;
     this.#releaseWaitMs = resolved.limits.releaseWaitMs;
-    this.#contact = resolved.obstacle.contact;
+    this.#contact = resolved.progress.contact;
     lifecycle.add(this);
     if (held.hasSubscribers) held.publish(this.event);
     grant.onLoss((reason, detail) => this.#lose(reason === "expired" ? this.#expiry() : reason, detail));
@@ -239,19 +237,9 @@ export class Hold {
     return release;
   }
 
-  /**
-   * Returns how long the caller may wait for the release, and for the writes before it. The releases of one outage share
-   * one `releaseWaitMs`, or nested locks would each hold back the result for that long.
-   */
+  /** Returns how long the caller may wait for the release, and for the writes before it. */
   beginCleanup(): number {
-    const contact = this.#contact;
-    const nowMs = this.#keeper.clock.monotonicMs();
-    const lease = this.lease();
-    // A renewal is a response too.
-    const sinceMs = contact.releasingSinceMs < lease.from.monoMs ? nowMs : Math.min(contact.releasingSinceMs, nowMs);
-    // Otherwise no confirmation would follow.
-    if (!this.released && nowMs < deadlineMs(lease)) contact.releasingSinceMs = sinceMs;
-    return Math.max(MIN_RELEASE_WAIT_MS, this.#releaseWaitMs - (nowMs - sinceMs));
+    return this.#contact.beginRelease(this.lease(), this.#releaseWaitMs, this.released);
   }
 
   /** The first half of `end`: aborts the signal, and stops renewing. */
@@ -336,14 +324,13 @@ export class Hold {
 
   /** To `released`. */
   #leave(confirmed: Promise<void>): Promise<void> {
-    const untilMs = deadlineMs(this.lease());
+    const lease = this.lease();
     const allowExit = this.#keeper.stayAlive();
-    const noteResponse = (): void => {
+    const onConfirmed = (): void => {
       allowExit();
-      // An engine also stops waiting for the store when the lease expires.
-      if (this.#keeper.clock.monotonicMs() < untilMs) this.#contact.releasingSinceMs = Infinity;
+      this.#contact.endRelease(lease);
     };
-    confirmed.then(noteResponse, allowExit);
+    confirmed.then(onConfirmed, allowExit);
     const release = this.#keeper.awaitAtMost(this.beginCleanup(), confirmed);
     this.#release = release;
     const hasExpired = lost.hasSubscribers && this.remainingMs() === 0 && this.#state === "held";

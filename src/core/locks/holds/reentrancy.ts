@@ -10,6 +10,7 @@ import type { LockScope } from "./nesting.ts";
 import type { Requests } from "../manager/requests.ts";
 import type { ResolvedRequest } from "../options.ts";
 import { withLimits } from "../../outage/wait-limits.ts";
+import { timeoutError } from "../../outage/wait.ts";
 
 /**
  * Runs `run` inside the hold of `scope`, after the earlier branches. The hold is released when the
@@ -25,7 +26,7 @@ export async function reenter<T>(
   const { limits } = resolved;
   resolved.signal?.throwIfAborted();
   if (resolved.ifAvailable && scope.branches.busy) return await run(null);
-  if (limits.waitMs === 0 && scope.branches.busy) throw requests.timeout(resolved);
+  if (limits.waitMs === 0 && scope.branches.busy) throw timeoutError(resolved);
   const hasToWait = scope.branches.busy;
   const untilMs = hasToWait ? requests.clock.monotonicMs() + limits.waitMs : Infinity;
   const turn = requests.backlog.run(requestBytes(resolved), () => requests.turn(resolved, scope, untilMs));

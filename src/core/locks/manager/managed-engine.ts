@@ -10,7 +10,6 @@ import { endEpisode, warnOfRetry } from "../../../runtime/temporary-condition.ts
 import { intactMs } from "../../contract/durability.ts";
 import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../../contract/engine.ts";
 import type { Markers } from "../../contract/markers.ts";
-import { noteResponse, noteUnanswered } from "../../contract/obstacle.ts";
 
 /** A call that waits for the engine to open. */
 interface DeferredCall {
@@ -100,10 +99,10 @@ export class ManagedEngine implements Engine {
 
   request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
     if (this.#state === "open") return detached(() => this.#engine.request(spec, signal));
-    noteUnanswered(spec.obstacle);
+    spec.progress?.sent();
     const request = (): Promise<Grant | null> => {
-      // An engine need not write to the obstacle, and its waiter must not seem to be connecting still.
-      if (spec.wait) noteResponse(spec.obstacle);
+      // An engine need not report anything, and its waiter must not seem to be connecting still.
+      if (spec.wait) spec.progress?.queued();
       return this.#engine.request(spec, signal);
     };
     return this.#defer(request, spec.isInner !== true, signal);

@@ -9,9 +9,12 @@ import { isRetryable, temporaryConditionOf } from "../../../runtime/temporary-co
 import { VERSION } from "../../../runtime/version.ts";
 import { slowStoreError } from "../../contract/lease.ts";
 import { newRequestId } from "../../contract/name.ts";
-import { noteResponse, noteUnanswered } from "../../contract/obstacle.ts";
 import { isStoreFailure, maxPauseMs } from "../../contract/wait-policy.ts";
+import { CallProgress } from "../../outage/call-progress.ts";
+import { Contacts } from "../../outage/contact.ts";
 import { retryAfter, type RetryPolicy } from "../../outage/retry.ts";
+import { type WaitLimits, withLimits } from "../../outage/wait-limits.ts";
+import { type Call, expiredStoreWaitMs, timeoutError, Wait } from "../../outage/wait.ts";
 import { Backlog, requestBytes } from "./backlog.ts";
 import { type AcquireEvent, acquiring, running, traced } from "../channels.ts";
 import { canDeadlock, DeadlockDetector } from "../deadlocks/deadlocks.ts";
@@ -32,13 +35,7 @@ import {
   type ResolvedRequest,
   type StepOptions,
 } from "../options.ts";
-import { type WaitLimits, withLimits } from "../../outage/wait-limits.ts";
 import { Reads } from "./reads.ts";
-import { Stopwatch } from "../../outage/stopwatch.ts";
-import { StoreContacts } from "../../outage/contact.ts";
-import { expiredStoreWaitMs, MIN_STORE_WAIT_MS, type Timing, WaitWatch } from "../../outage/wait.ts";
-import { timeoutError } from "../../outage/timeout-error.ts";
-import { WatchedObstacle } from "../../outage/call-progress.ts";
 
 /**
  * The key of an observer in the options of a call. It includes the version, because internals change between versions.
@@ -54,15 +51,7 @@ export interface ObservedRequest {
   readonly requests: Requests;
   readonly name: string;
   readonly isNested: boolean;
-  /**
-   * The error of a timeout at this moment, which quotes any failure of the store. A caller that only
-   * shares the request is not part of its deadlock.
-   */
-  explain(name: string, waitMs: number, isOwn: boolean): Error;
-  /** Checks that the store still responds, so that `explain` can tell. */
-  probe(): void;
-  /** See `WatchedObstacle.isUndecided`. */
-  isUndecided(): boolean;
+  readonly call: Call;
 }
 
 /** Ends a call that can never complete, for example because `ttlMs` is too short for its steps. */
@@ -85,8 +74,7 @@ export class Requests {
   /** False for a manager from `connect` of `holdfast/slim`. */
   hasJobs = false;
   readonly #deadlocks: DeadlockDetector;
-  readonly #timing: Timing;
-  readonly #contacts: StoreContacts;
+  readonly #contacts: Contacts;
   readonly #signals = new SharedSignals();
 
   constructor(engine: ManagedEngine, defaults: RequestDefaults, onClosed: () => void) {
@@ -97,10 +85,8 @@ export class Requests {
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
     this.reads = new Reads(engine, this.backlog);
-    const { alarms } = this.keeper;
-    this.#timing = { clock: this.clock, alarms, stopwatch: new Stopwatch(this.clock, alarms) };
-    engine.onStartup = (startup) => this.#timing.stopwatch.pauseDuring(startup);
-    this.#contacts = new StoreContacts(engine, this.#timing.stopwatch);
+    this.#contacts = new Contacts(engine, this.keeper.alarms);
+    engine.onStartup = (startup) => this.#contacts.stopwatch.pauseDuring(startup);
     this.#deadlocks = new DeadlockDetector(this.keeper);
     this.nesting = new LockScopes(this.keeper);
     this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
@@ -108,22 +94,10 @@ export class Requests {
 
   /** Validates the arguments, before an aborted signal is noticed and before any I/O. */
   check(name: string, options: StepOptions & Observed, defaults: RequestDefaults = this.defaults): ResolvedRequest {
-    const obstacle = new WatchedObstacle(this.#contacts);
-    const resolved = checkRequest(name, options, defaults, this.engine, this.client, obstacle);
+    const resolved = checkRequest(name, options, defaults, this.engine, this.client, new CallProgress(this.#contacts));
     this.lifecycle.checkOpen();
-    options[OBSERVER]?.(this.#observed(resolved));
+    options[OBSERVER]?.({ requests: this, name, isNested: this.nesting.isInside, call: resolved });
     return resolved;
-  }
-
-  #observed({ name, obstacle, limits }: ResolvedRequest): ObservedRequest {
-    const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) => {
-      const facts = obstacle.atTimeout(limits.storeWaitMs);
-      if (!isOwn) facts.cycle = undefined;
-      return timeoutError({ name: shownName, waitMs, obstacle: facts }, this.client.clientId);
-    };
-    const probe = (): void => obstacle.probe(MIN_STORE_WAIT_MS);
-    const isUndecided = (): boolean => obstacle.isUndecided;
-    return { requests: this, name, isNested: this.nesting.isInside, explain, probe, isUndecided };
   }
 
   /** Waits for the lock. Errors: `LockTimeoutError` and those of the engine. */
@@ -165,7 +139,7 @@ export class Requests {
 
   /** A busy lock is a timeout unless `ifAvailable` is set. */
   #busy(resolved: ResolvedRequest): null {
-    if (!resolved.ifAvailable) throw this.timeout(resolved);
+    if (!resolved.ifAvailable) throw timeoutError(resolved);
     return null;
   }
 
@@ -208,10 +182,10 @@ export class Requests {
 
   /** Renews `hold` until a caller may receive it, within the limits of `inTime`. */
   async refreshInTime(hold: Hold, resolved: ResolvedRequest, untilMs: number): Promise<void> {
-    resolved.obstacle.beginRequest(resolved.name);
-    noteUnanswered(resolved.obstacle);
+    resolved.progress.requested(resolved.name);
+    resolved.progress.sent();
     await this.inTime(resolved, (signal) => hold.refresh(signal), untilMs);
-    noteResponse(resolved.obstacle);
+    resolved.progress.responded();
   }
 
   /** Like `hold`, with deadlock detection for a caller that already has `held`: enclosing locks, or part of a set. */
@@ -256,7 +230,7 @@ export class Requests {
       waitMs,
     };
     const failed = (error: unknown): never => {
-      const isSilent = error instanceof LockTimeoutError && resolved.obstacle.reason !== undefined;
+      const isSilent = error instanceof LockTimeoutError && resolved.progress.state !== "answered";
       if (isSilent || isRetryable(error)) event.isStoreUnavailable = true;
       throw error;
     };
@@ -276,12 +250,12 @@ export class Requests {
         const attempt = (): Promise<Grant | null> => this.engine.request(spec, signal);
         return attempt().catch((error: unknown) => this.#retry(resolved, signal, error, attempt));
       };
-      resolved.obstacle.beginRequest(resolved.name);
+      resolved.progress.requested(resolved.name);
       // Engines report only on requests that wait.
-      if (!spec.wait) noteUnanswered(resolved.obstacle);
+      if (!spec.wait) resolved.progress.sent();
       // A set enforces the limits for all its names together.
       const grant = await (resolved.isInSet ? request(resolved.signal) : this.inTime(resolved, request));
-      noteResponse(resolved.obstacle);
+      resolved.progress.responded();
       return grant && this.#holdOf(grant, resolved, this.lifecycle.admitsCaller);
     } finally {
       leaveBacklog?.();
@@ -291,7 +265,7 @@ export class Requests {
 
   /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
   attempt(resolved: ResolvedRequest): Promise<Grant | null> {
-    const spec = { ...this.#specOf(resolved), wait: false, obstacle: undefined };
+    const spec = { ...this.#specOf(resolved), wait: false, progress: undefined };
     return this.keeper.during(this.engine.request(spec, resolved.signal));
   }
 
@@ -308,10 +282,10 @@ export class Requests {
       const attempt = (): Promise<T> => unlessAborted(operation(signal), signal);
       return attempt().catch((error: unknown) => this.#retry(resolved, signal, error, attempt));
     };
-    resolved.obstacle.beginRequest(resolved.name);
-    noteUnanswered(resolved.obstacle);
+    resolved.progress.requested(resolved.name);
+    resolved.progress.sent();
     const result = await this.keeper.during(this.inTime(resolved, run, untilMs));
-    noteResponse(resolved.obstacle);
+    resolved.progress.responded();
     return result;
   }
 
@@ -365,19 +339,14 @@ export class Requests {
     work: (signal: AbortSignal) => Promise<T>,
     untilMs: number = this.#waitEnd(resolved.limits),
   ): Promise<T> {
-    const { signal, obstacle } = resolved;
+    const { signal } = resolved;
     signal?.throwIfAborted();
-    const controller = new AbortController();
-    const expire = (storeError?: Error): void => controller.abort(storeError ?? this.timeout(resolved));
-    obstacle.beginWatch();
-    obstacle.timesOutAtMs = untilMs === Infinity ? undefined : this.clock.wallMs() + untilMs - this.clock.monotonicMs();
-    const watch = new WaitWatch(resolved, untilMs, this.#timing, expire);
-    const stopListening = signal && this.#signals.whenAborted(signal, () => controller.abort(signal.reason));
+    const wait = new Wait(resolved, untilMs);
+    const stopListening = signal && this.#signals.whenAborted(signal, () => wait.abort(signal.reason));
     try {
-      return await work(controller.signal);
+      return await work(wait.signal);
     } finally {
-      watch.cancel();
-      obstacle.endWatch();
+      wait.end();
       stopListening?.();
     }
   }
@@ -389,7 +358,7 @@ export class Requests {
 
   /** Repeats an attempt that failed with `error`, until it succeeds or `signal` aborts. */
   async #retry<T>(
-    { limits, obstacle }: ResolvedRequest,
+    { limits, progress }: ResolvedRequest,
     signal: AbortSignal | undefined,
     error: unknown,
     attempt: () => Promise<T>,
@@ -397,13 +366,13 @@ export class Requests {
     const policy = this.restartPolicy(limits, signal);
     const allows: RetryPolicy["allows"] = (refusal, failures) => {
       if (!policy.allows(refusal, failures)) return false;
-      obstacle.beginRetry(refusal as Error);
+      progress.unavailable(refusal);
       return true;
     };
     const result = await retryAfter(error, { ...policy, allows }, () => {
       this.lifecycle.checkOpen();
       return attempt();
-    }).finally(() => obstacle.endRetries());
+    });
     this.engine.endEpisode();
     return result;
   }
@@ -425,12 +394,5 @@ export class Requests {
       },
       pause: (ms) => keeper.during(lifecycle.interruptible(sleep(clock, ms), signal)),
     };
-  }
-
-  /** Creates the error for a timeout at this moment. */
-  timeout(resolved: ResolvedRequest): Error {
-    const { name, obstacle } = resolved;
-    const { waitMs, storeWaitMs } = resolved.limits;
-    return timeoutError({ name, waitMs, obstacle: obstacle.atTimeout(storeWaitMs) }, this.client.clientId);
   }
 }

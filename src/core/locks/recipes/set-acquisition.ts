@@ -7,14 +7,14 @@ import { Backoff } from "../../../runtime/backoff.ts";
 import { sleep } from "../../../runtime/clock.ts";
 import { LockTimeoutError } from "../../../runtime/errors.ts";
 import { newRequestId } from "../../contract/name.ts";
-import { noteHolder, noteResponse, noteUnanswered } from "../../contract/obstacle.ts";
 import { retry } from "../../outage/retry.ts";
+import { withLimits } from "../../outage/wait-limits.ts";
+import { timeoutError } from "../../outage/wait.ts";
 import { refresh } from "../holds/freshness.ts";
 import { closedInstead, type Hold } from "../holds/hold.ts";
 import type { ResolvedRequest } from "../options.ts";
 import type { Requests } from "../manager/requests.ts";
 import { type BatchMember, describeBatch, isOnlyProvisional, MAX_BATCH_NAMES } from "./set-batches.ts";
-import { withLimits } from "../../outage/wait-limits.ts";
 
 /** After this many batches have met a busy name, the rest is acquired one by one, which keeps the total work linear. */
 const MAX_CONFLICTS = 2;
@@ -49,7 +49,7 @@ export class SetAcquisition {
       if (error === this.#resolved.signal?.reason) throw error;
       if (!(error instanceof LockTimeoutError)) throw closedInstead(error);
       // The error must name the lock for which the set was waiting.
-      throw this.#requests.timeout({ ...this.#resolved, name: this.#names[this.#holds.length] ?? this.#resolved.name });
+      throw timeoutError({ ...this.#resolved, name: this.#names[this.#holds.length] ?? this.#resolved.name });
     }
   }
 
@@ -80,7 +80,7 @@ export class SetAcquisition {
         if (!(await this.#acquireFreePrefix(each, keep))) conflicts++;
       }
       // The first locks have aged while the set waited for the last.
-      noteUnanswered(each.obstacle);
+      each.progress.sent();
       await refresh(this.#requests.keeper, holds, signal);
     } catch (error) {
       stop.abort(error);
@@ -97,14 +97,13 @@ export class SetAcquisition {
     const { clock, engine, keeper, nesting } = this.#requests;
     const backoff = new Backoff(clock, 4, 250);
     for (let retries = 0; ; retries++) {
-      noteHolder(resolved.obstacle, undefined);
       const held = [...(nesting.enclosingHolds() ?? []), ...this.#holds];
       const hold = await this.#requests.holdNested(resolved, this.#untilMs, held);
       if (hold !== null) return hold;
       // A set that holds nothing has obstructed no other set, so it can fail without a check.
       const mayRetry = this.#holds.length > 0 && retries < MAX_PROVISIONAL_RETRIES;
       if (!mayRetry || !(await unlessAborted(keeper.during(isOnlyProvisional(engine, resolved.name)), resolved.signal)))
-        throw this.#requests.timeout(resolved);
+        throw timeoutError(resolved);
       if (retries > 0) await keeper.during(sleep(clock, backoff.next(), resolved.signal));
     }
   }
@@ -128,9 +127,9 @@ export class SetAcquisition {
     let used = 0;
     try {
       for (const { name, result } of attempts) {
-        noteUnanswered(resolved.obstacle);
+        resolved.progress.sent();
         const grant = await unlessAborted(result, resolved.signal);
-        noteResponse(resolved.obstacle);
+        resolved.progress.responded();
         if (grant === null) return false;
         used++;
         keep((await requests.hold({ ...resolved, name }, grant)) as Hold);

@@ -3,7 +3,7 @@
  * steps.
  */
 import { systemClock } from "../../../runtime/clock.ts";
-import { EngineUnavailableError, LockTimeoutError, NOT_ANSWERED, NotSupportedError } from "../../../runtime/errors.ts";
+import { EngineUnavailableError, NOT_ANSWERED, NotSupportedError } from "../../../runtime/errors.ts";
 import { READ_BYTES } from "../manager/backlog.ts";
 import { singleFlights, type SingleFlightEvent } from "../channels.ts";
 import { type Caller, Flight, type Outcome, type Step } from "./flight.ts";
@@ -18,7 +18,8 @@ import {
   LEASE_OPTIONS,
   type LeaseOptions,
 } from "../options.ts";
-import { expiredStoreWaitMs, LAST_PROBE_MS } from "../../outage/wait.ts";
+import { SharedWait } from "../../outage/shared-wait.ts";
+import { expiredStoreWaitMs } from "../../outage/wait.ts";
 import { checkRequester, type LockRequester } from "./wait-until-free.ts";
 
 export interface SingleFlightOptions<T> extends LeaseOptions {
@@ -98,34 +99,31 @@ async function call(locks: LockRequester, name: string, options: SingleFlightOpt
   const clock = internals.get(locks)?.clock ?? systemClock;
   let flight: Flight | undefined;
   let end: { readonly error: unknown } | undefined;
-  let wasBusy = false;
   const giveUp = (error: unknown): void => flight?.leave(caller, (end ??= { error }).error);
+  const wait = new SharedWait(clock, {
+    name,
+    waitMs,
+    shared: () => flight?.request && { call: flight.request.call, isOwn: flight.owner === caller },
+    stalledError: () => {
+      const reason = flight?.state === "trying" ? NOT_ANSWERED : "read has not returned";
+      return new EngineUnavailableError(`singleFlight had no value after waiting ${waitMs} ms: ${reason}`);
+    },
+    giveUp,
+  });
   const caller: Caller = {
     locks,
     name,
     read: () => options.read(),
-    load: (lock) => (timer?.cancel(), internals.get(locks)?.nesting.awaitedUntil(lock, signal), options.load(lock)),
+    load: (lock) => {
+      wait.end();
+      internals.get(locks)?.nesting.awaitedUntil(lock, signal);
+      return options.load(lock);
+    },
     lease: { ttlMs, minHoldMs, maxHoldMs, graceMs, label, storeWaitMs: options?.storeWaitMs },
     waitMs,
-    onBusy: () => {
-      wasBusy = true;
-      if (waitMs === 0) timeOut();
-    },
+    onBusy: () => wait.busy(),
   };
-  const timeoutError = (): Error => {
-    const request = flight?.request;
-    // A request that has only just been sent knows less than the earlier ones of this call.
-    if (wasBusy && (request === undefined || request.isUndecided())) return new LockTimeoutError(name, waitMs);
-    if (request !== undefined) return request.explain(name, waitMs, flight?.owner === caller);
-    const reason = flight?.state === "trying" ? NOT_ANSWERED : "read has not returned";
-    return new EngineUnavailableError(`singleFlight had no value after waiting ${waitMs} ms: ${reason}`);
-  };
-  const timeOut = (): void => giveUp(timeoutError());
   const onAbort = (): void => giveUp(signal?.reason);
-  const isTimed = waitMs > 0 && waitMs < Infinity;
-  const timer = isTimed ? clock.after(waitMs, timeOut) : undefined;
-  const probe = (): void => flight?.request?.probe();
-  const lastProbe = isTimed ? clock.after(Math.max(0, waitMs - LAST_PROBE_MS), probe) : undefined;
   const alive = clock.stayAlive();
   signal?.addEventListener("abort", onAbort, { once: true });
   try {
@@ -147,8 +145,7 @@ async function call(locks: LockRequester, name: string, options: SingleFlightOpt
       if (caller.lease.storeWaitMs <= 0) throw outcome.error;
     }
   } finally {
-    timer?.cancel();
-    lastProbe?.cancel();
+    wait.end();
     alive.cancel();
     signal?.removeEventListener("abort", onAbort);
   }
