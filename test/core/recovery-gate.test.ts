@@ -114,6 +114,7 @@ for (const isQueued of [false, true]) {
         result.value.message,
         /in a failover, and grants none for another 2[678]\d{3} ms.*recoveryMs \(30000\)/,
       );
+      assert.doesNotMatch(result.value.message, /storeWaitMs/);
       assert.equal((await locks.query()).held.length, isQueued ? 1 : 0);
     });
   }

@@ -151,8 +151,9 @@ export function expiredStoreWaitMs(error: unknown): number | undefined {
 
 function storeWaitError({ limits: { storeWaitMs }, progress }: Call): EngineUnavailableError {
   const { failure: cause } = progress;
-  const message = `the store was unavailable for ${storeWaitMs} ms (storeWaitMs): ${causeOf(progress)}`;
-  const error = new EngineUnavailableError(message, cause && { cause });
+  // A store that pauses is not unavailable, and the caller may never have set `storeWaitMs`.
+  const limit = progress.isPaused ? "" : `the store was unavailable for ${storeWaitMs} ms (storeWaitMs): `;
+  const error = new EngineUnavailableError(limit + causeOf(progress), cause && { cause });
   expiredWaits.set(error, storeWaitMs);
   return error;
 }
