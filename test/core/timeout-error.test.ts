@@ -78,7 +78,7 @@ test("a timeout names a deadlock only while the store responds", async () => {
   for (const [reports, reason] of [
     [["queued", "in a cycle"], 'deadlock: own holds "a" and waits for "job"'],
     [["queued", "in a cycle", "failed"], "reset"],
-  ]) {
+  ] as const) {
     const outcome = await outcomeOf(50, (locks) => locks.acquire("job", { waitMs: 50 }), reporting(reports));
     assert.deepEqual(outcome, ["LOCK_TIMEOUT", `${TIMEOUT}: ${reason}`]);
   }
