@@ -1,6 +1,6 @@
 /** Holdfast as an application uses it, on any engine. */
 import type { Engine, HeldLock } from "../src/index.ts";
-import { openLockManager } from "../src/core/locks/manager/lock-manager.ts";
+import { openLockManager } from "../src/core/locks/lock-manager.ts";
 import type { Lock } from "./increment.ts";
 
 export async function holdfastLock(engine: Engine, ttlMs: number): Promise<Lock> {

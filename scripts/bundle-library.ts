@@ -10,7 +10,7 @@ import { bundledPackages, EXTERNAL_PACKAGES } from "./bundled-packages.ts";
 /** The worker's program, which is loaded by its path. */
 const INTERNAL_ENTRIES = ["thread/lock-thread.js"];
 /** Separates what a slim `connect` uses from the chunk of the jobs, whose constants a bundler would otherwise keep. */
-const CHUNK_ROOTS = ["core/locks/manager/lock-manager.js", "runtime/node-version.js"];
+const CHUNK_ROOTS = ["core/locks/lock-manager.js", "runtime/node-version.js"];
 /** esbuild lists indirect dependencies too. Resolving them takes time, and users' bundlers warn that they have no effect. */
 const BARE_CHUNK_IMPORT = /^import "\.[^"]*";\n/gm;
 

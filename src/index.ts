@@ -5,7 +5,7 @@ import { ConfigError } from "./runtime/errors.ts";
 import type { Finding } from "./core/diagnostics/finding.ts";
 import { checkNodeVersion } from "./runtime/node-version.ts";
 import { engineForUrl } from "./engines/registry.ts";
-import { openLockManager } from "./core/locks/manager/lock-manager.ts";
+import { openLockManager } from "./core/locks/lock-manager.ts";
 import { type ConnectOptions, describe } from "./core/locks/options.ts";
 import { diagnoseEngine } from "./core/locks/manager/diagnose-engine.ts";
 import { withJobs } from "./jobs/run/manager-methods.ts";
@@ -69,7 +69,7 @@ export type { CampaignOptions, Election, LeadOptions } from "./core/locks/recipe
 export type { AcquireEvent, DeadlockEvent, HoldEvent, RunEvent, SingleFlightEvent } from "./core/locks/channels.ts";
 export type { HeldName } from "./core/locks/codec.ts";
 export type { HeldLock } from "./core/locks/holds/held-lock.ts";
-export type { EvictOptions } from "./core/locks/manager/lock-manager.ts";
+export type { EvictOptions } from "./core/locks/lock-manager.ts";
 export type { Leader, ObserveOptions } from "./core/locks/recipes/leader.ts";
 export type { LockSet } from "./core/locks/recipes/lock-set.ts";
 export type { Mutex, MutexOptions, NamedLock, RecipeOptions } from "./core/locks/recipes/named-lock.ts";

@@ -1,7 +1,7 @@
 /** The interface of the lock manager that `connect` returns. It joins the core's methods with those for scheduled jobs. */
 import type { Traits } from "./core/contract/engine.ts";
 import type { HeldLock } from "./core/locks/holds/held-lock.ts";
-import type { EvictOptions } from "./core/locks/manager/lock-manager.ts";
+import type { EvictOptions } from "./core/locks/lock-manager.ts";
 import type { QueryFilter, QueryResult } from "./core/locks/manager/query.ts";
 import type {
   AcquireOptions,

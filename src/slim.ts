@@ -7,7 +7,7 @@ import { withJobs, withoutJobs } from "./jobs/run/manager-methods.ts";
 import type { LockManager } from "./lock-manager.ts";
 import type { Engine } from "./core/contract/engine.ts";
 import { diagnoseEngine } from "./core/locks/manager/diagnose-engine.ts";
-import { openLockManager } from "./core/locks/manager/lock-manager.ts";
+import { openLockManager } from "./core/locks/lock-manager.ts";
 import { type ConnectOptions, describe } from "./core/locks/options.ts";
 import { isUrl } from "./config/url.ts";
 import { ConfigError } from "./runtime/errors.ts";

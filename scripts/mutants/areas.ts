@@ -44,7 +44,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
     ],
   },
   manager: {
-    sources: ["core/locks/manager/*.ts", "core/outage/*.ts"],
+    sources: ["core/locks/{lock-manager,managed-engine}.ts", "core/locks/manager/*.ts", "core/outage/*.ts"],
     tests: [
       "core/{arguments,close,lazy,store-wait,timeout-error,waiting}",
       "simulation/outages",
@@ -121,7 +121,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
   redlock: {
     sources: [
       "engines/redlock/{acquire,asked-nodes,clock-guard,grant,hand-over,quorum,release,renew,take-over,vote-count}.ts",
-      "engines/redlock/membership/admission-rule.ts",
+      "engines/redlock/admission/admission-rule.ts",
       "engines/redlock/scripts/{admit,raise,renew,transfer,undo-take-over,vote}.lua",
     ],
     tests: ["engines/redlock/{*-rule,*-rules,arithmetic,clock-guard}", ...engineTests("redlock")],

@@ -24,7 +24,7 @@ import { warnOnce } from "../../runtime/warning.ts";
 import { ArgumentEncoder, type Removal } from "./arguments.ts";
 import { CallOrder } from "./call-order.ts";
 import { toEngineError } from "./errors.ts";
-import { EvictionProtection } from "./eviction/protection.ts";
+import { EvictionProtection } from "./eviction-protection.ts";
 import { keyOf } from "./keys.ts";
 import { candidateNames } from "./inspect.ts";
 import { ClusterRecovery } from "./recovery/cluster.ts";

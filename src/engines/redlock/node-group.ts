@@ -7,7 +7,7 @@ import { ConfigError, EngineUnavailableError, NOT_ANSWERED } from "../../runtime
 import { markTemporary, temporaryConditionOf, temporaryError } from "../../runtime/temporary-condition.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { warn } from "../../runtime/warning.ts";
-import { Admission } from "./membership/admission.ts";
+import { Admission } from "./admission/admission.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership/membership-check.ts";
 import { RedlockNode, type Server } from "./node.ts";

@@ -1,6 +1,6 @@
 /** Adds the methods for scheduled jobs to a lock manager. The entry point chooses, so that a bundle can omit them. */
 import { internals } from "../../core/locks/manager/internals.ts";
-import type { EngineLockManager } from "../../core/locks/manager/lock-manager.ts";
+import type { EngineLockManager } from "../../core/locks/lock-manager.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
 import { NotSupportedError } from "../../runtime/errors.ts";
 import type { ScheduledJobs } from "../job.ts";

@@ -6,7 +6,7 @@ import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.t
 import type { CallProgress } from "../../core/outage/call-progress.ts";
 import { retry } from "../../core/outage/retry.ts";
 import { maxPauseMs } from "../../core/contract/wait-policy.ts";
-import type { ManagedEngine } from "../../core/locks/manager/managed-engine.ts";
+import type { ManagedEngine } from "../../core/locks/managed-engine.ts";
 
 const MIN_ATTEMPTS = 12;
 

@@ -2,7 +2,7 @@
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../src/index.ts";
-import type * as lockManager from "../../../src/core/locks/manager/lock-manager.ts";
+import type * as lockManager from "../../../src/core/locks/lock-manager.ts";
 
 const also = new Set(process.argv.slice(2));
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
@@ -38,7 +38,7 @@ if (also.has("listens-to-sigint")) {
 const others = [await connect("memory:")];
 others[0]?.closeOnSignal({ finishMs: 60_000 });
 if (also.has("copy")) {
-  const another = "../../../src/core/locks/manager/lock-manager.ts?another";
+  const another = "../../../src/core/locks/lock-manager.ts?another";
   const copy = (await import(another)) as typeof lockManager;
   const { memory } = await import("../../../src/engines/memory/index.ts");
   others.push(await copy.openLockManager(memory()));

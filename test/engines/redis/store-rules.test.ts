@@ -7,7 +7,7 @@ import { RedisClient } from "../../../src/clients/redis/client.ts";
 import { PRIORITY } from "../../../src/clients/redis/index.ts";
 import { ArgumentEncoder, NO_LIMIT } from "../../../src/engines/redis/arguments.ts";
 import { CallOrder } from "../../../src/engines/redis/call-order.ts";
-import { EvictionProtection } from "../../../src/engines/redis/eviction/protection.ts";
+import { EvictionProtection } from "../../../src/engines/redis/eviction-protection.ts";
 import { resolveOptions } from "../../../src/engines/redis/options.ts";
 import { readAnswers, REPLIES, toAnswer, toQueue } from "../../../src/engines/redis/replies.ts";
 import { ScriptRunner } from "../../../src/engines/redis/script-runner.ts";

@@ -1,7 +1,7 @@
 /** The next step towards a deployment in which all servers may vote. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nextStep, type Step } from "../../../src/engines/redlock/membership/admission-rule.ts";
+import { nextStep, type Step } from "../../../src/engines/redlock/admission/admission-rule.ts";
 import { firstList, type MemberList, textOf, withMember } from "../../../src/engines/redlock/membership/members.ts";
 import { membershipProblem } from "../../../src/engines/redlock/membership/membership-check.ts";
 import type { NodeRecord, NodeView } from "../../../src/engines/redlock/membership/node-view.ts";

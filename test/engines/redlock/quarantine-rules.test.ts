@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import { nextStep } from "../../../src/engines/redlock/membership/admission-rule.ts";
+import { nextStep } from "../../../src/engines/redlock/admission/admission-rule.ts";
 import { firstList, textOf, withMember } from "../../../src/engines/redlock/membership/members.ts";
 import { quarantineMs, resolveOptions } from "../../../src/engines/redlock/options.ts";
 

@@ -5,7 +5,7 @@ import { Alarms } from "../../../runtime/alarms.ts";
 import type { Clock, Timer } from "../../../runtime/clock.ts";
 import type { LossReason } from "../../../runtime/errors.ts";
 import { TransientSet } from "../../../runtime/transient.ts";
-import type { ManagedEngine } from "../manager/managed-engine.ts";
+import type { ManagedEngine } from "../managed-engine.ts";
 
 /**
  * How often the two clocks are compared while a lock is held. A suspended machine is noticed this soon after it

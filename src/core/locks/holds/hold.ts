@@ -15,7 +15,7 @@ import { held, type HoldEvent, lost, released } from "../channels.ts";
 import { refresh } from "./freshness.ts";
 import { textOf } from "./hand-over.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
-import type { Lifecycle } from "../manager/lifecycle.ts";
+import type { Lifecycle } from "./lifecycle.ts";
 import type { Contact } from "../../outage/contact.ts";
 import { checkHandOver, checkRenewal, checkTtl, type RenewOptions, type ResolvedRequest } from "../options.ts";
 

@@ -23,8 +23,8 @@ import { handleFor, type HeldLock } from "../holds/held-lock.ts";
 import { withLabel } from "../codec.ts";
 import { closedInstead, Hold } from "../holds/hold.ts";
 import { HoldKeeper } from "../holds/hold-keeper.ts";
-import { Lifecycle } from "./lifecycle.ts";
-import type { ManagedEngine } from "./managed-engine.ts";
+import { Lifecycle } from "../holds/lifecycle.ts";
+import type { ManagedEngine } from "../managed-engine.ts";
 import { type LockScope, LockScopes } from "../holds/nesting.ts";
 import {
   checkHandOver,

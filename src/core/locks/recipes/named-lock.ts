@@ -18,7 +18,7 @@ import {
   type ResolvedRequest,
   type WeightOptions,
 } from "../options.ts";
-import { reenter } from "../holds/reentrancy.ts";
+import { reenter } from "../manager/reentrancy.ts";
 import { asHandle, type Requests } from "../manager/requests.ts";
 
 /** The options of `acquire`, except `mode`. */

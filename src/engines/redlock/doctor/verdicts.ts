@@ -7,7 +7,7 @@ import { judgeRoundTrips, type RoundTrips } from "../../../core/diagnostics/exam
 import { broken, type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
 import { FLUSH_COST, orFencing, withCost } from "../../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../../core/diagnostics/survival.ts";
-import { nextStep, REPLACE_DEAD_NODE } from "../membership/admission-rule.ts";
+import { nextStep, REPLACE_DEAD_NODE } from "../admission/admission-rule.ts";
 import { duplicateServer, membershipProblem } from "../membership/membership-check.ts";
 import { isVoter, newestList, type NodeView } from "../membership/node-view.ts";
 import { quarantineMs, type Settings } from "../options.ts";

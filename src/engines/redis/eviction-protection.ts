@@ -3,19 +3,19 @@
  * `volatile-*` policies evict only keys with an expiry, so a key has none while it has a live request, and clients clean
  * up instead of the server.
  */
-import { parseInfo, type RedisClient, type SendOptions, type ServerInfo } from "../../../clients/redis/index.ts";
-import { refusalFor } from "../../../core/diagnostics/finding.ts";
-import { temporaryError } from "../../../runtime/temporary-condition.ts";
-import { withTimeout } from "../../../runtime/timeouts.ts";
-import type { RedisStoreOptions } from "../options.ts";
-import { BACKGROUND } from "../recovery/marker.ts";
-import type { ScriptRunner } from "../script-runner.ts";
-import type { Protection } from "../scripts.ts";
-import type { ServerCheck } from "../server-check.ts";
-import { CLEANUP } from "./cleanup-index.ts";
-import { Cleanup } from "./cleanup.ts";
-import type { ExpireKeys } from "./index-sweeper.ts";
-import { evictsOnlyExpiringKeys, isHidden, isIndexDenied, judgeEviction, needsProtection } from "./policy.ts";
+import { parseInfo, type RedisClient, type SendOptions, type ServerInfo } from "../../clients/redis/index.ts";
+import { refusalFor } from "../../core/diagnostics/finding.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
+import { withTimeout } from "../../runtime/timeouts.ts";
+import type { RedisStoreOptions } from "./options.ts";
+import { BACKGROUND } from "./recovery/marker.ts";
+import type { ScriptRunner } from "./script-runner.ts";
+import type { Protection } from "./scripts.ts";
+import type { ServerCheck } from "./server-check.ts";
+import { CLEANUP } from "./eviction/cleanup-index.ts";
+import { Cleanup } from "./eviction/cleanup.ts";
+import type { ExpireKeys } from "./eviction/index-sweeper.ts";
+import { evictsOnlyExpiringKeys, isHidden, isIndexDenied, judgeEviction, needsProtection } from "./eviction/policy.ts";
 
 /** How long connecting and closing wait for an index, whose shard may be unavailable. */
 const PATIENCE_MS = 1_000;

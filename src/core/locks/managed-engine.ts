@@ -2,14 +2,14 @@
  * The engine as a lock manager uses it: opened on first use if necessary, and called outside the caller's async
  * context.
  */
-import { withTriggerPoll } from "../../../config/trigger-poll.ts";
-import type { Clock } from "../../../runtime/clock.ts";
-import { detached } from "../../../runtime/context.ts";
-import { ClosedError } from "../../../runtime/errors.ts";
-import { endEpisode, warnOfRetry } from "../../../runtime/temporary-condition.ts";
-import { intactMs } from "../../contract/durability.ts";
-import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../../contract/engine.ts";
-import type { Markers } from "../../contract/markers.ts";
+import { withTriggerPoll } from "../../config/trigger-poll.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { detached } from "../../runtime/context.ts";
+import { ClosedError } from "../../runtime/errors.ts";
+import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
+import { intactMs } from "../contract/durability.ts";
+import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
+import type { Markers } from "../contract/markers.ts";
 
 /** A call that waits for the engine to open. */
 interface DeferredCall {

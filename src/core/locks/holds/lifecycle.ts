@@ -2,7 +2,7 @@
 import { unlessAborted } from "../../../runtime/abort.ts";
 import { systemClock, yieldToEventLoop } from "../../../runtime/clock.ts";
 import { ClosedError } from "../../../runtime/errors.ts";
-import type { HoldKeeper, KeptHold } from "../holds/hold-keeper.ts";
+import type { HoldKeeper, KeptHold } from "./hold-keeper.ts";
 import { Drain, type DrainRules } from "./drain.ts";
 
 const DRAINING = "this lock manager is closing and grants no more locks";

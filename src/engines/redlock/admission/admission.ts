@@ -4,12 +4,12 @@ import { type Clock, sleep } from "../../../runtime/clock.ts";
 import { warn } from "../../../runtime/warning.ts";
 import { newRequestId } from "../../../core/contract/name.ts";
 import { nextStep, type Step } from "./admission-rule.ts";
-import { aliasesOf, aliasesToStore } from "./aliases.ts";
+import { aliasesOf, aliasesToStore } from "../membership/aliases.ts";
 import { tryCopyMarkers } from "./marker-copy.ts";
 import { migrate, needsMigration } from "../migration.ts";
-import { hashOf, listOf, textOf, voteKey } from "./members.ts";
+import { hashOf, listOf, textOf, voteKey } from "../membership/members.ts";
 import type { RedlockNode } from "../node.ts";
-import { isVoter, newestList } from "./node-view.ts";
+import { isVoter, newestList } from "../membership/node-view.ts";
 import {
   ADMIT,
   DELETE_NAMES,

@@ -1,7 +1,7 @@
 /** A period in which holders may finish. It ends when the holds that it awaits and all other work have ended. */
 import { Alarms } from "../../../runtime/alarms.ts";
 import type { Clock, Timer } from "../../../runtime/clock.ts";
-import type { KeptHold } from "../holds/hold-keeper.ts";
+import type { KeptHold } from "./hold-keeper.ts";
 
 /** The share of a drain for which holders know that it is about to end. */
 const NOTICE_SHARE = 0.1;

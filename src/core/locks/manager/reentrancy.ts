@@ -3,11 +3,11 @@
  * Ownership follows the async context, not a thread or process, which an asynchronous program shares between many
  * tasks.
  */
-import { requestBytes } from "../manager/backlog.ts";
-import { isDeliverable } from "./freshness.ts";
-import type { HeldLock } from "./held-lock.ts";
-import type { LockScope } from "./nesting.ts";
-import type { Requests } from "../manager/requests.ts";
+import { requestBytes } from "./backlog.ts";
+import { isDeliverable } from "../holds/freshness.ts";
+import type { HeldLock } from "../holds/held-lock.ts";
+import type { LockScope } from "../holds/nesting.ts";
+import type { Requests } from "./requests.ts";
 import type { ResolvedRequest } from "../options.ts";
 import { withLimits } from "../../outage/wait-limits.ts";
 import { timeoutError } from "../../outage/wait.ts";

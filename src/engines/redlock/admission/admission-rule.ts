@@ -5,9 +5,9 @@
  * one never had them. Either gets its vote only after every lease that the lost votes may have been part of has ended,
  * with counters that are as high as those of a majority of the others. See internals/design/redlock.md.
  */
-import { firstList, listOf, type Member, type MemberList, textOf, withMember } from "./members.ts";
-import { disagreement, duplicateServer, membershipOf } from "./membership-check.ts";
-import { isReplaced, isVoter, type NodeView, positionsOf } from "./node-view.ts";
+import { firstList, listOf, type Member, type MemberList, textOf, withMember } from "../membership/members.ts";
+import { disagreement, duplicateServer, membershipOf } from "../membership/membership-check.ts";
+import { isReplaced, isVoter, type NodeView, positionsOf } from "../membership/node-view.ts";
 import { quarantineMs, type Settings } from "../options.ts";
 
 export const REPLACE_DEAD_NODE =

@@ -1,24 +1,24 @@
 /** The methods of a lock manager, except those for scheduled jobs. `src/lock-manager.ts` documents them. */
-import { acceptedRisks } from "../../../config/accept.ts";
-import { readOptions } from "../../../config/option-table.ts";
-import { triggerPollOption } from "../../../config/trigger-poll.ts";
-import { detached } from "../../../runtime/context.ts";
-import { NotSupportedError } from "../../../runtime/errors.ts";
-import { READ_BYTES } from "./backlog.ts";
-import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
-import type { Engine, Traits } from "../../contract/engine.ts";
-import { type Election, QueueElection } from "../recipes/election.ts";
-import { readHandedOver } from "../holds/hand-over.ts";
-import type { HeldLock } from "../holds/held-lock.ts";
-import { internals } from "./internals.ts";
-import { acquireSet, inByteOrder, type LockSet } from "../recipes/lock-set.ts";
+import { acceptedRisks } from "../../config/accept.ts";
+import { readOptions } from "../../config/option-table.ts";
+import { triggerPollOption } from "../../config/trigger-poll.ts";
+import { detached } from "../../runtime/context.ts";
+import { NotSupportedError } from "../../runtime/errors.ts";
+import { READ_BYTES } from "./manager/backlog.ts";
+import { closedForSignals, closeOnSignal } from "./manager/close-on-signal.ts";
+import type { Engine, Traits } from "../contract/engine.ts";
+import { type Election, QueueElection } from "./recipes/election.ts";
+import { readHandedOver } from "./holds/hand-over.ts";
+import type { HeldLock } from "./holds/held-lock.ts";
+import { internals } from "./manager/internals.ts";
+import { acquireSet, inByteOrder, type LockSet } from "./recipes/lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
-import { openEngine } from "./open-engine.ts";
-import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "../recipes/named-lock.ts";
-import { checkFilter, type QueryFilter, type QueryResult } from "./query.ts";
-import { readWriteLock, type ReadWriteLock } from "../recipes/read-write-lock.ts";
-import { asHandle, Requests } from "./requests.ts";
-import { type Semaphore, semaphore, type SemaphoreOptions } from "../recipes/semaphore.ts";
+import { openEngine } from "./manager/open-engine.ts";
+import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./recipes/named-lock.ts";
+import { checkFilter, type QueryFilter, type QueryResult } from "./manager/query.ts";
+import { readWriteLock, type ReadWriteLock } from "./recipes/read-write-lock.ts";
+import { asHandle, Requests } from "./manager/requests.ts";
+import { type Semaphore, semaphore, type SemaphoreOptions } from "./recipes/semaphore.ts";
 import {
   ACQUIRE_OPTIONS,
   type AcquireOptions,
@@ -43,7 +43,7 @@ import {
   type RequestDefaults,
   type RequestOptions,
   type TryOptions,
-} from "../options.ts";
+} from "./options.ts";
 
 export interface EvictOptions {
   /**
