@@ -139,20 +139,40 @@ test("an engine's doctor folder is loaded only on demand", () => {
   );
 });
 
-test("there are no import cycles, not even between types", () => {
+type Edge = readonly [from: string, to: string];
+
+function cyclesOf(edges: readonly Edge[]): string[] {
+  const edgesFrom = Map.groupBy(edges, ([from]) => from);
   const visited = new Set<string>();
-  const cycles: string[] = [];
-  const visit = (path: string, chain: readonly string[]): void => {
-    if (chain.includes(path)) cycles.push([...chain.slice(chain.indexOf(path)), path].join(" -> "));
-    if (visited.has(path)) return;
-    visited.add(path);
-    for (const { target } of importsOf(read(path))) {
-      if (target.startsWith(".")) visit(join(dirname(path), target), [...chain, path]);
-    }
+  const cycles = new Set<string>();
+  const visit = (node: string, chain: readonly string[]): void => {
+    if (chain.includes(node)) cycles.add([...chain.slice(chain.indexOf(node)), node].join(" -> "));
+    if (visited.has(node)) return;
+    visited.add(node);
+    for (const [, to] of edgesFrom.get(node) ?? []) visit(to, [...chain, node]);
   };
+  for (const node of edgesFrom.keys()) visit(node, []);
+  return [...cycles];
+}
+
+/**
+ * Turns an import into one between two entries of the same directory, so that a folder counts as one unit with all that it
+ * contains. Every cycle between files is also a cycle between such entries.
+ */
+function betweenSiblings([from, to]: Edge): Edge {
+  const [left, right] = [from.split("/"), to.split("/")];
+  const length = left.findIndex((name, index) => name !== right[index]) + 1;
+  return [left.slice(0, length).join("/"), right.slice(0, length).join("/")];
+}
+
+test("there are no import cycles between files or folders, not even between types", () => {
   const labPage = files.filter((path) => path.startsWith("lab/page/") && path.endsWith(".ts"));
-  for (const path of [...source, ...labPage]) visit(path, []);
-  assert.deepEqual(cycles, []);
+  const imports = [...source, ...labPage].flatMap((from) =>
+    importsOf(read(from))
+      .filter(({ target }) => target.startsWith("."))
+      .map(({ target }): Edge => [from, join(dirname(from), target)]),
+  );
+  assert.deepEqual(cyclesOf(imports.map(betweenSiblings)), []);
 });
 
 /** Each imports only later ones. The empty name stands for the files of `src/jobs` itself. */
@@ -383,6 +403,10 @@ test("these rules detect violations", () => {
     { target: "./c.ts", dynamic: false },
     { target: "./d.ts", dynamic: false },
   ]);
+  const cycleOf = (...edges: Edge[]): string[] => cyclesOf(edges.map(betweenSiblings));
+  assert.deepEqual(cycleOf(["a/x.ts", "b/x.ts"], ["b/c/y.ts", "a/y.ts"]), ["a -> b -> a"]);
+  assert.deepEqual(cycleOf(["a/x.ts", "a/b/x.ts"], ["a/b/y.ts", "a/x.ts"]), ["a/x.ts -> a/b -> a/x.ts"]);
+  assert.deepEqual(cycleOf(["a/x.ts", "a/b/x.ts"], ["a/b/x.ts", "a/y.ts"]), []);
   const isEager = (code: string): boolean => eagerDoctorImports("src/engines/mysql/store.ts", code).length > 0;
   assert.ok(isEager('import { diagnose } from "./doctor/index.ts";') && isEager('export * from "./doctor/facts.ts";'));
   assert.ok(!isEager('import type { Facts } from "./doctor/facts.ts";') && !isEager('import("./doctor/index.ts");'));
