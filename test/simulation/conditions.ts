@@ -13,6 +13,8 @@ export interface Condition {
   steps(draw: Draw): Step[];
 }
 
+const MAX_FORMER_PRIMARY_MS = 3_000;
+
 /** Keeps a condition in place until the workloads have ended. */
 function standing(draw: Draw): { atMs: number; server: number; ms: number } {
   const atMs = draw.int(100, draw.spanMs / 3);
@@ -144,4 +146,13 @@ export const CONDITIONS: Record<string, Condition> = {
   readOnly: onEveryServer("demote"),
   stalePassword: onEveryServer("rejectLogin"),
   maxClients: onEveryServer("rejectClients"),
+
+  formerPrimary: {
+    needs: "failover",
+    share: 0.15,
+    steps: (draw) =>
+      dataLoss("failover")
+        .steps(draw)
+        .map((step) => ({ ...step, servesMs: draw.int(100, MAX_FORMER_PRIMARY_MS) })),
+  },
 };

@@ -15,48 +15,64 @@ type Operation = (space: MemorySpace) => unknown;
 
 const MAX_RESET_MS = 5;
 
-export class LossyServer extends SimulatedServer {
-  /** The queues of the current server. */
-  space = new MemorySpace();
-  /** Changes with each restart and failover. A connection belongs to one identity. */
-  identity = 0;
-  /** Called when the connections break. */
-  readonly onReplaced = new Set<() => void>();
-  #log: Operation[] = [];
+/** The server from one restart or failover to the next. A connection belongs to one primary. */
+interface Primary {
+  readonly space: MemorySpace;
+  readonly log: Operation[];
   /** A promotion has no time until a client notices it. */
-  #marker: { readonly cause: Loss["cause"]; atMs: number | undefined } | undefined;
+  readonly marker?: { readonly cause: Loss["cause"]; atMs: number | undefined };
+  servesUntilMs: number;
+}
 
-  /** Applies each call to the current space, and logs it for the replica. */
-  readonly loggedSpace: MemorySpace = new Proxy(this.space, {
+export class LossyServer extends SimulatedServer {
+  /** The primary to which new connections lead. */
+  current: Primary = { space: new MemorySpace(), log: [], servesUntilMs: Infinity };
+  /** The primary that is executing an operation, which may be a former one. */
+  executing: Primary = this.current;
+  /** Called with the time within which the connections break. */
+  readonly onReplaced = new Set<(withinMs: number) => void>();
+
+  /** Applies each call to the space of the executing primary, and logs it for the replica. */
+  readonly loggedSpace: MemorySpace = new Proxy(this.current.space, {
     get:
       (_, method) =>
       (...args) => {
         const operation: Operation = (space) => space[method](...args);
-        this.#log.push(operation);
-        return operation(this.space);
+        this.executing.log.push(operation);
+        return operation(this.executing.space);
       },
   });
 
   /** What a replica has if replication stops now. */
   get operations(): readonly Operation[] {
-    return [...this.#log];
+    return [...this.current.log];
   }
 
-  /** Continues with only the effects of `operations`. */
-  replace(cause: Loss["cause"], operations: readonly Operation[]): void {
-    this.identity++;
-    this.space = new MemorySpace();
-    this.#log = [...operations];
-    for (const operation of operations) operation(this.space);
-    this.#marker = { cause, atMs: cause === "restart" ? this.process.monotonicMs() : undefined };
-    for (const notify of this.onReplaced) notify();
+  /** Continues with only the effects of `operations`. The former primary serves its connections for up to `servesMs`. */
+  replace(cause: Loss["cause"], operations: readonly Operation[], servesMs = 0): void {
+    this.current.servesUntilMs = this.process.world.nowMs + servesMs;
+    const marker = { cause, atMs: cause === "restart" ? this.process.monotonicMs() : undefined };
+    this.current = { space: new MemorySpace(), log: [...operations], marker, servesUntilMs: Infinity };
+    this.executing = this.current;
+    for (const operation of operations) operation(this.current.space);
+    for (const notify of this.onReplaced) notify(servesMs + MAX_RESET_MS);
+  }
+
+  /** `verb` must reach the space before it first awaits. */
+  async execute<T>(primary: Primary, verb: () => Promise<T>): Promise<T> {
+    if (this.process.world.nowMs >= primary.servesUntilMs) throw new EngineUnavailableError("connection reset");
+    this.executing = primary;
+    const outcome = verb();
+    this.executing = this.current;
+    return await outcome;
   }
 
   checkMarker(): Loss | undefined {
-    if (this.#marker === undefined) return undefined;
+    const { marker } = this.executing;
+    if (marker === undefined) return undefined;
     const nowMs = this.process.monotonicMs();
-    this.#marker.atMs ??= nowMs;
-    return { cause: this.#marker.cause, ageMs: nowMs - this.#marker.atMs };
+    marker.atMs ??= nowMs;
+    return { cause: marker.cause, ageMs: nowMs - marker.atMs };
   }
 }
 
@@ -64,18 +80,18 @@ export class GuardedStore extends SimulatedStore {
   readonly #client: SimulatedProcess;
   readonly #server: LossyServer;
   readonly #gate: RecoveryGate | undefined;
-  /** The server to which this client is connected. */
-  #identity: number;
+  /** The primary to which this client is connected. */
+  #primary: Primary;
 
   constructor(client: SimulatedProcess, server: LossyServer, weather: Weather, timeoutMs: number | undefined) {
     const inner = new MemoryStore(server.loggedSpace, server.process);
     const open = inner.open.bind(inner);
     // A server sends no wake-up to a client that has not reconnected to it.
-    inner.open = (events) => open(onlyIf(() => this.#identity === server.identity, events));
+    inner.open = (events) => open(onlyIf(() => this.#primary === server.executing, events));
     super(client, server, weather, inner, timeoutMs);
     this.#client = client;
     this.#server = server;
-    this.#identity = server.identity;
+    this.#primary = server.current;
     this.#gate = gates && new gates.RecoveryGate(client, RECOVERY_MS, () => this.#checkMarker());
   }
 
@@ -86,23 +102,21 @@ export class GuardedStore extends SimulatedStore {
   override async open(events: StoreEvents): Promise<void> {
     const { world } = this.#client;
     const reconnect = (): void => {
-      this.#identity = this.#server.identity;
+      this.#primary = this.#server.current;
       this.#verify();
       events.checkAll();
     };
-    this.#server.onReplaced.add(() =>
-      world.after(world.between(0, MAX_RESET_MS), () => this.#client.deliver(reconnect)),
+    this.#server.onReplaced.add((withinMs) =>
+      world.after(world.between(0, withinMs), () => this.#client.deliver(reconnect)),
     );
-    this.#identity = this.#server.identity;
+    this.#primary = this.#server.current;
     await super.open(events);
     this.#verify();
   }
 
   protected override call<T>(verb: () => Promise<T>): Promise<T> {
-    const identity = this.#identity;
-    return super.call(() =>
-      identity === this.#server.identity ? verb() : Promise.reject(new EngineUnavailableError("connection reset")),
-    );
+    const primary = this.#primary;
+    return super.call(() => this.#server.execute(primary, verb));
   }
 
   /** If this check fails, the next delivery makes another. */

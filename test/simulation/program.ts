@@ -63,8 +63,11 @@ export type Fault =
   | { do: "restart"; server: number; ms?: number; maxSessionMs?: number }
   /** The server loses all its data. A flush ends no connection. */
   | { do: "restartEmpty" | "flush"; server: number }
-  /** A replica that lacks the writes of the last `lagMs` replaces the server. */
-  | { do: "failover"; server: number; lagMs: number };
+  /**
+   * A replica that lacks the writes of the last `lagMs` replaces the server. The former primary serves each of its open
+   * connections for up to `servesMs` more.
+   */
+  | { do: "failover"; server: number; lagMs: number; servesMs?: number };
 
 export type Step = { readonly atMs: number } & (Work | Fault);
 

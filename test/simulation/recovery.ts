@@ -14,6 +14,8 @@ export const RECOVERY_MS = 30_000;
 const NOTICE_MS = 2_500;
 /** How long a roll call takes if every subscriber can answer, including the slowest round trips. */
 const ROLL_CALL_MS = 1_000;
+/** How long after its end a former primary's last grant may be delivered: the age that a check of the marker may have. */
+const DELIVERY_MS = 1_000;
 /** The part of S2 that depends on mutual exclusion. */
 const DELIVERY_ORDER = "S2: the later of two holders";
 
@@ -35,7 +37,8 @@ export function pausesOf(program: Program, shape: Shape, others: readonly Impact
   return steps.flatMap((step): ImpactSpan[] => {
     if (!isDataLoss(step) && step.do !== "restart") return [];
     const [fromMs, what] = [step.atMs, describeStep(step)];
-    const noticedMs = step.do === "restart" ? fromMs + step.ms + NOTICE_MS : obstacles.afterCalm(fromMs, NOTICE_MS);
+    const replacedMs = fromMs + (step.servesMs ?? 0);
+    const noticedMs = step.do === "restart" ? fromMs + step.ms + NOTICE_MS : obstacles.afterCalm(replacedMs, NOTICE_MS);
     const opensMs = noticedMs + longestTtlMs * (1 + 2 * DRIFT);
     if (step.do === "restart") return [{ fromMs, toMs: opensMs, impact: "delay", what }];
     // Holders restore their locks as soon as a client has noticed the flush, which an idle one does at its next renewal.
@@ -73,8 +76,17 @@ export function applyLimits(
       const lostAtMs = startMs + loss.atMs;
       if (loss.do === "flush" && holders.some((holder) => missedRollCall(holder, lostAtMs, rollCalls)))
         return LIMITS.unsubscribedHolder;
-      const lost = holders.filter((holder) => holder !== late && holder.requestedAtMs < lostAtMs && lostAtMs < atMs);
-      if (lost.some((holder) => outlastsPause(holder, late, atMs - lostAtMs, loss, shape))) return LIMITS.longLease;
+      // The tokens of a pause's successors are in order, however long the lost leases last.
+      if (check !== "S1" || atMs <= lostAtMs) continue;
+      const replacedAtMs = lostAtMs + (loss.servesMs ?? 0);
+      const pauseMs = Math.max(RECOVERY_MS, late.ttlsMs?.[0] ?? shape.ttlMs);
+      const lost = holders.filter((holder) => holder !== late && holder.requestedAtMs < replacedAtMs);
+      if (lost.length === 0) continue;
+      if (loss.servesMs > 0 && late.grantedAtMs < replacedAtMs + DELIVERY_MS) return LIMITS.formerPrimary;
+      if (atMs - lostAtMs < pauseMs * (1 - 2 * DRIFT)) continue;
+      const leaseMs = Math.max(...lost.flatMap(({ ttlsMs }) => ttlsMs ?? shape.ttlMs));
+      if (leaseMs > pauseMs) return LIMITS.longLease;
+      if (loss.servesMs > 0 && atMs < replacedAtMs + leaseMs * (1 + 2 * DRIFT)) return LIMITS.formerPrimary;
     }
     return undefined;
   };
@@ -88,12 +100,6 @@ export function applyLimits(
 function missedRollCall(request: Operation, flushedAtMs: number, rollCalls: readonly RollCall[]): boolean {
   if (request.requestedAtMs > flushedAtMs || (request.releasedAtMs ?? Infinity) < flushedAtMs) return false;
   return rollCalls.find(({ atMs }) => atMs >= flushedAtMs)?.subscribers.includes(request.process) === false;
-}
-
-function outlastsPause(lost: Operation, late: Operation, sinceLossMs: number, loss: Step, { ttlMs }: Shape): boolean {
-  // After a flush, the contender's lease does not prolong the pause.
-  const pauseMs = loss.do === "flush" ? RECOVERY_MS : Math.max(RECOVERY_MS, late.ttlsMs?.[0] ?? ttlMs);
-  return Math.max(...(lost.ttlsMs ?? [ttlMs])) > pauseMs && sinceLossMs >= pauseMs * (1 - 2 * DRIFT);
 }
 
 /** Whether no other fault can keep a subscriber from answering. */

@@ -7,7 +7,7 @@ const CLOSED = "Connection is closed.";
 
 export class SimulatedConnection {
   readonly #network: Network;
-  readonly #server: SimulatedRedis;
+  readonly #address: SimulatedRedis;
   readonly #link: Link;
   readonly #pending = new Set<(error: Error) => void>();
   readonly #listeners: Listener[] = [];
@@ -17,11 +17,11 @@ export class SimulatedConnection {
 
   constructor(network: Network, client: SimulatedProcess, server: SimulatedRedis) {
     this.#network = network;
-    this.#server = server;
+    this.#address = server;
     this.#link = new Link(network, client, server.process, {
       serverEnded: () => {
+        for (const listener of this.#listeners) this.#server.unlisten(listener);
         server.links.delete(this.#link);
-        for (const listener of this.#listeners) server.unlisten(listener);
       },
       clientEnded: () => {
         // The listener comes first, so that a driver knows of the end when its commands fail.
@@ -29,7 +29,12 @@ export class SimulatedConnection {
         this.close();
       },
     });
-    server.links.add(this.#link);
+    server.links.set(this.#link, server);
+  }
+
+  /** After a failover, this may be the former primary. */
+  get #server(): SimulatedRedis {
+    return this.#address.links.get(this.#link) ?? this.#address;
   }
 
   ready(): Promise<void> {

@@ -41,7 +41,7 @@ export function redisDeployment(
       if (fault.do === "freeze") return server.process.pause(fault.ms);
       if (fault.do === "flush") return [0, database].forEach((each) => server.command(["flushdb"], each));
       if (fault.do === "restartEmpty") return server.restartEmpty();
-      if (fault.do === "failover") return server.failOverTo(replicas.get(fault));
+      if (fault.do === "failover") return server.failOverTo(replicas.get(fault), fault.servesMs);
       if (fault.do === "restart") server[losesData ? "restartEmpty" : "restart"]();
       if (fault.do === "rejectLogin") server.disconnectAll();
       active.add(fault);

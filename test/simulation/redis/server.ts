@@ -68,21 +68,22 @@ export interface Listener {
 export class SimulatedRedis {
   readonly process: SimulatedProcess;
   readonly rollCalls: RollCall[] = [];
-  readonly links: Set<Link> = new Set();
+  /** The open connections, and the server that executes their commands: this one or a former primary. */
+  readonly links: Map<Link, SimulatedRedis> = new Map();
   /** The error with which new connections fail, if they do. */
   refusal: string | undefined;
   isReplica: boolean = false;
   /** Whether it reports `appendonly yes` and `appendfsync always`. */
   isDurable: boolean = false;
-  readonly #listeners = new Set<Listener>();
+  #listeners = new Set<Listener>();
   #id = servers++;
   #run: string;
   /** `master_replid2`, which only a promotion sets. */
   #formerReplicationId = NO_REPLICATION_ID;
   #startedAtMs: number;
 
-  constructor(world: World, name: string, drift: number) {
-    this.process = new SimulatedProcess(world, name, drift);
+  constructor(world: World, name: string, drift: number, process = new SimulatedProcess(world, name, drift)) {
+    this.process = process;
     this.#run = this.#newRun();
     this.#startedAtMs = this.process.monotonicMs() - INITIAL_UPTIME_MS;
   }
@@ -133,8 +134,9 @@ export class SimulatedRedis {
     this.#formerReplicationId = this.#newRun();
   }
 
-  /** Closes all connections, and becomes a promoted replica that has received `copy`. */
-  failOverTo(copy: number): void {
+  /** Becomes a promoted replica that has received `copy`. The former primary serves its connections for up to `servesMs`. */
+  failOverTo(copy: number, servesMs = 0): void {
+    if (servesMs > 0) this.#leaveFormerPrimary(servesMs);
     this.restart();
     this.#startedAtMs -= INITIAL_UPTIME_MS;
     this.load(copy);
@@ -147,7 +149,7 @@ export class SimulatedRedis {
   }
 
   disconnectAll(): void {
-    for (const link of this.links) link.reset();
+    for (const [link, server] of this.links) if (server === this) link.reset();
   }
 
   deleteData(): void {
@@ -169,6 +171,23 @@ export class SimulatedRedis {
 
   get run(): string {
     return this.#run;
+  }
+
+  /** Moves the identity, the data and the open connections to a second server with the same clock. */
+  #leaveFormerPrimary(servesMs: number): void {
+    const { world, name } = this.process;
+    const former = new SimulatedRedis(world, name, 0, this.process);
+    [former.#id, this.#id] = [this.#id, former.#id];
+    [former.#listeners, this.#listeners] = [this.#listeners, former.#listeners];
+    former.#run = this.#run;
+    former.#formerReplicationId = this.#formerReplicationId;
+    former.#startedAtMs = this.#startedAtMs;
+    for (const [link, server] of this.links) {
+      if (server !== this) continue;
+      this.links.set(link, former);
+      world.after(world.between(0, servesMs), () => link.reset());
+    }
+    world.after(servesMs, () => former.deleteData());
   }
 
   #recordRollCall(): void {

@@ -35,14 +35,16 @@ function createSetting({ world, weather }: Network, { leases }: Setup, bug: Stor
     const now = { monoMs: server.process.monotonicMs(), wallMs: server.process.wallMs() };
     for (const name of WITNESSED) {
       // Earlier releases call the field `asked`.
-      const queue = server.space.list(name, now).map(({ asked, spec, events, mode, limit, token, expiresAtMs }) => ({
-        // A late copy of a request may be queued behind its own minimum hold.
-        requestId: events === undefined ? keptId(token) : (spec ?? asked).requestId,
-        mode,
-        limit,
-        token,
-        expiresAtMs,
-      }));
+      const queue = server.current.space
+        .list(name, now)
+        .map(({ asked, spec, events, mode, limit, token, expiresAtMs }) => ({
+          // A late copy of a request may be queued behind its own minimum hold.
+          requestId: events === undefined ? keptId(token) : (spec ?? asked).requestId,
+          mode,
+          limit,
+          token,
+          expiresAtMs,
+        }));
       violations.push(...witness.look(name, queue, now.monoMs));
     }
   };
@@ -56,7 +58,7 @@ function createSetting({ world, weather }: Network, { leases }: Setup, bug: Stor
     stopReplication: (failover) => void replicas.set(failover, server.operations),
     apply: (fault) => {
       if (fault.do === "freeze") return server.process.pause(fault.ms);
-      server.replace(fault.do === "failover" ? "failover" : "restart", replicas.get(fault) ?? []);
+      server.replace(fault.do === "failover" ? "failover" : "restart", replicas.get(fault) ?? [], fault.servesMs);
       witness = new Witness();
     },
     check: () => violations.splice(0),
