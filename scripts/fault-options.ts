@@ -1,5 +1,5 @@
 /** The command-line options that `npm run faults` and `npm run soak` share. */
-import { SCENARIOS, type Scenario } from "../test/faults/suite/deployment.ts";
+import { isRecovery, SCENARIOS, type Scenario } from "../test/faults/suite/deployment.ts";
 import { DEPLOYMENTS, RECOVERY_DEPLOYMENTS } from "../test/faults/suite/deployments/index.ts";
 import { type Load, LOADS } from "../test/faults/suite/load.ts";
 import { usage } from "./usage.ts";
@@ -15,7 +15,7 @@ export const COMMON_OPTIONS = {
 } as const;
 
 export const COMMON_HELP: string = `  --engine NAME     repeatable: ${Object.keys(DEPLOYMENTS).join(", ")} (default: all)
-  --scenario NAME   repeatable: ${SCENARIOS.join(", ")} (default: the first five)
+  --scenario NAME   repeatable: ${SCENARIOS.join(", ")} (default: all but blocked-loops)
   --load NAME       ${LOADS.join(" or ")} (default: calibrated; saturation always has the full load)
   --minutes N       how long each run starts new faults (default: 1)
   --release COMMIT  test that release instead of this checkout
@@ -47,7 +47,7 @@ export function plan(values: {
   const engines = isAll ? all : oneOf("engine", values.engine ?? [], all);
   const scenarios = oneOf(
     "scenario",
-    values.scenario ?? ["crashes", "maintenance", "recovery", "long-leases", "saturation"],
+    values.scenario ?? SCENARIOS.filter((scenario) => scenario !== "blocked-loops"),
     SCENARIOS,
   );
   const [load] = oneOf("load", [values.load], LOADS);
@@ -61,7 +61,7 @@ export function plan(values: {
     .filter(
       ({ engine, scenario }) => engine !== "memory" || (values.release === undefined && scenario !== "blocked-loops"),
     )
-    .filter(({ engine, scenario }) => scenario !== "recovery" || engine in RECOVERY_DEPLOYMENTS)
+    .filter(({ engine, scenario }) => !isRecovery(scenario) || engine in RECOVERY_DEPLOYMENTS)
     // Older releases lack these engines, so they must be named.
     .filter(({ engine }) => values.release === undefined || !isAll || !/^(mongodb|kubernetes|dynamodb)/.test(engine))
     // Their handoffs do not depend on the length of the lease.
@@ -69,7 +69,7 @@ export function plan(values: {
   if (runs.length === 0)
     usage(
       "memory supports neither --release nor blocked-loops, Redlock and ZooKeeper do not support long-leases, " +
-        `and recovery requires one of ${Object.keys(RECOVERY_DEPLOYMENTS).join(", ")}`,
+        `and the recovery scenarios require one of ${Object.keys(RECOVERY_DEPLOYMENTS).join(", ")}`,
     );
   return { runs, minutes };
 }

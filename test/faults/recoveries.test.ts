@@ -6,6 +6,7 @@ import { Story } from "../engine-kit/history/story.ts";
 import { findingsOf } from "./suite/findings.ts";
 import { LIMITS } from "./suite/limits.ts";
 import { type Closure, Recoveries } from "./suite/recoveries.ts";
+import { FLIGHT } from "./suite/workloads/single-flights.ts";
 
 const DEPLOYMENT = { ttlMs: 30_000, roundingMs: 0, traits: { fair: true, lease: "lease" } };
 const FAILOVER: Closure = { name: "failovers", cause: "failover", fromMs: 10_000, toMs: 11_000 };
@@ -87,6 +88,34 @@ void test("two holders are excused only if the lost lease has outlasted the paus
   assert.deepEqual(judge(overlap(60_000, 20_000), FAILOVER).violations, { S1: 1 });
   const { violations, excused } = judge(overlap(60_000, 41_000), FAILOVER);
   assert.deepEqual([violations, excused], [{}, { [`S1: ${LIMITS.longLease}`]: 1 }]);
+});
+
+void test("a former primary excuses two holders only after the pause", () => {
+  const closure = { ...FAILOVER, fromMs: 8_000, hasFormerPrimary: true };
+  assert.deepEqual(judge(overlap(30_000, 20_000), closure).violations, { S1: 1 });
+  assert.deepEqual(judge(overlap(30_000, 38_500), { ...closure, hasFormerPrimary: false }).violations, { S1: 1 });
+  const { violations, excused } = judge(overlap(30_000, 38_500), closure);
+  assert.deepEqual([violations, excused], [{}, { [`S1: ${LIMITS.formerPrimary}`]: 1 }]);
+});
+
+void test("a former primary excuses no lower token", () => {
+  const story = new Story()
+    .tell("b", 10_100, { kind: "requested", id: "b", name: "n", mode: "exclusive", limit: 1, ttlMs: 30_000 })
+    .holds("a", [10_500, 40_000])
+    .releases("a", 10_600)
+    .tell("b", 41_000, { kind: "granted", id: "b", token: "10100", untilMs: 70_000 })
+    .releases("b", 41_001);
+  assert.deepEqual(judge(story, { ...FAILOVER, hasFormerPrimary: true }).violations, { S2: 1 });
+});
+
+void test("a load of singleFlight may overlap a lost lock during a pause, but not during a roll call", () => {
+  const loads = (): Story => {
+    const story = overlap(30_000, 10_500);
+    for (const event of story.history) if (event.kind === "requested") Object.assign(event, { name: FLIGHT });
+    return story;
+  };
+  assert.deepEqual(judge(loads(), FAILOVER).excused, { [`S1: ${LIMITS.loadDuringPause}`]: 1 });
+  assert.deepEqual(judge(loads(), FLUSH).violations, { S1: 1 });
 });
 
 void test("a lost minimum hold is excused", () => {

@@ -26,6 +26,8 @@ test("a safety violation, a wrong result or an unexpected error is final, even i
 test("lost locks and failed requests are final with the default lease", () => {
   for (const check of ["retention", "availability"]) {
     assert.equal(kindsOf({ scenario: "maintenance", violations: { [check]: 1 } }), "failed");
+    assert.equal(kindsOf({ scenario: "recovery", violations: { [check]: 1 } }), "failed");
+    assert.equal(kindsOf({ scenario: "short-recovery", violations: { [check]: 1 } }), "note");
     assert.equal(kindsOf({ scenario: "maintenance", undecided: { [check]: 1 } }), "note");
     assert.equal(kindsOf({ violations: { [check]: 1 } }), "note");
   }

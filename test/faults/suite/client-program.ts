@@ -12,7 +12,7 @@ import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
 import { errorCode, product } from "./product.ts";
 import { countSocketWrites } from "./socket-writes.ts";
 import { recordCpuWaits } from "./stalls.ts";
-import { Worker } from "./worker.ts";
+import { type Occupation, Worker } from "./worker.ts";
 
 const MAX_CONNECTS = 400;
 
@@ -108,7 +108,7 @@ async function perform(method: string, parameters: readonly unknown[]): Promise<
     case "probe":
       return await worker.probe(name);
     case "occupy":
-      return await worker.occupy(...(parameters as [string, number]));
+      return await worker.occupy(name, parameters[1] as Occupation);
     case "retainedLocks":
       return await worker.retainedLocks();
     case "block":

@@ -12,7 +12,7 @@ import type { Deployment, EngineSpec, LoginChange } from "./deployment.ts";
 import type { RoundCounts, RoundIntervals } from "./load.ts";
 import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
 import { product } from "./product.ts";
-import { Worker } from "./worker.ts";
+import { type Occupation, Worker } from "./worker.ts";
 
 export interface Client {
   /** With its incarnation: `client-2.1`. */
@@ -39,8 +39,8 @@ export interface Client {
   evict(): Promise<void>;
   /** Calls `tryAcquire` and records the result. */
   probe(name: string): Promise<void>;
-  /** Resolves when it has acquired `name`, which it then holds for `forMs`. */
-  occupy(name: string, forMs: number): Promise<void>;
+  /** Resolves when it has acquired `name`, which it then holds. */
+  occupy(name: string, occupation: Occupation): Promise<void>;
   /** Reports released locks that remain on the heap. */
   retainedLocks(): Promise<readonly string[]>;
   /** Blocks its event loop. Undefined for a client that shares this process. */
@@ -206,8 +206,8 @@ class ClientProcess implements Client {
     await this.#call("probe", name);
   }
 
-  async occupy(name: string, forMs: number): Promise<void> {
-    await this.#call("occupy", name, forMs);
+  async occupy(name: string, occupation: Occupation): Promise<void> {
+    await this.#call("occupy", name, occupation);
   }
 
   async retainedLocks(): Promise<readonly string[]> {
@@ -308,7 +308,7 @@ async function simulatedPeer(
     burst: (first, names, keeps) => worker.burst(first, names, keeps),
     evict: () => worker.evict(),
     probe: (lock) => worker.probe(lock),
-    occupy: (lock, forMs) => worker.occupy(lock, forMs),
+    occupy: (lock, occupation) => worker.occupy(lock, occupation),
     retainedLocks: () => worker.retainedLocks(),
     pause: () => clock.pause(),
     resume: () => clock.resume(),

@@ -63,12 +63,30 @@ export interface CompatSpec {
 
 /**
  * "crashes" and "blocked-loops" use short leases and timeouts. "maintenance" and "recovery" use the defaults.
+ * "short-recovery" is "recovery" with a short lease and `recoveryMs`, and therefore with many more losses.
  * "long-leases" runs the deployment of "crashes" with a longer lease. "saturation" is "crashes" at the full load, and checks only safety.
  */
-export const SCENARIOS = ["crashes", "maintenance", "recovery", "long-leases", "saturation", "blocked-loops"] as const;
+export const SCENARIOS = [
+  "crashes",
+  "maintenance",
+  "recovery",
+  "short-recovery",
+  "long-leases",
+  "saturation",
+  "blocked-loops",
+] as const;
 export type Scenario = (typeof SCENARIOS)[number];
 
 export const DEFAULT_TTL_MS = 30_000;
+
+export function isRecovery(scenario: Scenario): boolean {
+  return scenario === "recovery" || scenario === "short-recovery";
+}
+
+/** The lease of a recovery scenario. A short one must outlast the event, or no holder could be overlapped. */
+export function recoveryTtlMs(scenario: Scenario, shortMs: number = 3_000): number {
+  return scenario === "short-recovery" ? shortMs : DEFAULT_TTL_MS;
+}
 
 export type StartDeployment = (random: SeededRandom, scenario: Scenario) => Promise<Deployment>;
 
@@ -103,7 +121,7 @@ export interface Procedure {
   run(stage: Stage): Promise<void>;
 }
 
-/** An event of the "recovery" scenario. It leaves the servers healthy. */
+/** An event of the recovery scenarios. It leaves the servers healthy. */
 export interface Incident {
   /** In the plural: "flushes". */
   readonly name: string;
@@ -111,6 +129,10 @@ export interface Incident {
   readonly cause?: Cause;
   /** Whether one of the holders is unreachable until its lease has expired. Default: false. */
   readonly freezesHolder?: boolean;
+  /** Whether the running holders must restore their locks, and the pause ends with their answers. Default: false. */
+  readonly hasRollCall?: boolean;
+  /** The lease of the holders and their contenders, as a multiple of the deployment's. Default: 1. */
+  readonly leases?: number;
   /**
    * Runs before the holders acquire their locks, for example to interrupt replication. In a Cluster, it resolves to a
    * test for the names on the affected master.
@@ -118,6 +140,8 @@ export interface Incident {
   prepare?(): Promise<((name: string) => boolean) | void>;
   /** Resolves when a server accepts writes again. */
   happen(): Promise<unknown>;
+  /** If `happen` leaves the former primary serving its open connections, this ends it about a second later. */
+  stopFormerPrimary?(): Promise<unknown>;
   /** Restores the redundancy. Clients must not notice. */
   repair?(): Promise<unknown>;
 }

@@ -11,7 +11,6 @@ import {
 import { groupBy, type History, type Span } from "../../../engine-kit/history/operation.ts";
 import { Timeline } from "../../../engine-kit/history/timeline.ts";
 import type { Deployment, Scenario } from "./deployment.ts";
-import { LIMITS } from "./limits.ts";
 import { PROBE } from "./probe/probe.ts";
 import { livenessBoundMs } from "./quiet-periods.ts";
 import type { Recoveries } from "./recoveries.ts";
@@ -160,10 +159,11 @@ function reportOn(events: readonly HistoryEvent[], run: CheckedRun): HistoryRepo
       evictionNoticeMs: EVICTION_NOTICE_MS,
     },
   });
-  const checked = report.violations.filter(({ promise }) => isChecked(promise, scenario));
-  const { outlasting = [], violations = [] } = Object.groupBy(checked, (violation) =>
-    recoveries?.hasOutlastedPause(violation) === true ? "outlasting" : "violations",
+  const checked = report.violations
+    .filter(({ promise }) => isChecked(promise, scenario))
+    .map((violation) => ({ ...violation, excuse: recoveries?.limitOf(violation) }));
+  const { excused = [], violations = [] } = Object.groupBy(checked, ({ excuse }) =>
+    excuse === undefined ? "violations" : "excused",
   );
-  const excused = [...report.excused, ...outlasting.map((violation) => ({ ...violation, excuse: LIMITS.longLease }))];
-  return { ...report, violations, excused };
+  return { ...report, violations, excused: [...report.excused, ...excused] };
 }

@@ -8,10 +8,12 @@ import type { History, Span } from "../../../engine-kit/history/operation.ts";
 import { Timeline } from "../../../engine-kit/history/timeline.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import type { Deployment } from "./deployment.ts";
+import { type Limit, LIMITS } from "./limits.ts";
+import { FLIGHT } from "./workloads/single-flights.ts";
 
 export type Cause = "restart" | "failover" | "flush";
 
-/** An event after which the store may withhold grants. It ends when a server accepts writes again. */
+/** An event after which the store may withhold grants. It ends when exactly one server accepts writes again. */
 export interface Closure extends Span {
   readonly name: string;
   readonly cause: Cause;
@@ -19,6 +21,10 @@ export interface Closure extends Span {
   readonly affects?: ((name: string) => boolean) | undefined;
   /** A flush whose roll call no fault of a connection or a killed client has disturbed. Default: false. */
   readonly isRollCallComplete?: boolean;
+  /** Whether the former primary served its open connections until the end. Default: false. */
+  readonly hasFormerPrimary?: boolean;
+  /** The lease of the requests that wait across it, which prolongs their pause. Default: at most `recoveryMs`. */
+  readonly contestedTtlMs?: number;
 }
 
 export interface FirstGrant {
@@ -40,10 +46,10 @@ export const PAUSE_AFTER = "the pause after";
 const RECOVERING = /the store may have lost locks/;
 const EXAMPLES = 3;
 
-/** Resolves when the default pause after `closure` must have ended. */
-export async function untilOpen(closure: Closure | undefined): Promise<void> {
+/** Resolves when a pause of `pauseMs` after `closure` must have ended. */
+export async function untilOpen(closure: Closure | undefined, pauseMs: number = DEFAULT_RECOVERY_MS): Promise<void> {
   if (closure === undefined) return;
-  await sleep(Math.max(0, closure.toMs + NOTICE_MS + DEFAULT_RECOVERY_MS - systemClock.monotonicMs()));
+  await sleep(Math.max(0, closure.toMs + NOTICE_MS + pauseMs - systemClock.monotonicMs()));
 }
 
 export class Recoveries {
@@ -70,7 +76,11 @@ export class Recoveries {
       const what = `${PAUSE_AFTER} ${closure.name}`;
       return [
         { ...told, kind: "disturbed", atMs: closure.fromMs, what, impact: "delay", breaksExclusion: false },
-        { ...told, kind: "calmed", atMs: Math.min(this.#opensAtMs(closure, 0), this.#history.endMs) },
+        {
+          ...told,
+          kind: "calmed",
+          atMs: Math.min(this.#opensAtMs(closure, closure.contestedTtlMs), this.#history.endMs),
+        },
       ];
     });
     return [...events, ...pauses].sort((left, right) => left.atMs - right.atMs);
@@ -97,28 +107,44 @@ export class Recoveries {
     return [`the store refused ${needless.length} requests although no pause was due: ${examples.join("; ")}`];
   }
 
-  /** Whether two holders overlap only because the first one's lease was lost, and was longer than the second one's pause. */
-  hasOutlastedPause({ promise, operations: [first, second], fromMs }: Violation<Check>): boolean {
-    if (promise !== "S1" || first === undefined || second === undefined) return false;
+  /** The documented limit that excuses `violation`, if any. None excuses a lower token, except that of a load. */
+  limitOf({ promise, operations: [first, second], fromMs }: Violation<Check>): Limit | undefined {
+    if ((promise !== "S1" && promise !== "S2") || first === undefined || second === undefined) return undefined;
     const pauseMs = Math.max(this.#recoveryMs, second.ttlsMs?.[0] ?? 0);
-    if (Math.max(...(first.ttlsMs ?? [])) <= pauseMs) return false;
-    return this.#closures.some((closure) => first.requestedAtMs < closure.toMs && closure.fromMs + pauseMs <= fromMs);
+    const leaseMs = Math.max(...(first.ttlsMs ?? []));
+    // Only a lock that was requested before the end of a closure can have been lost in it.
+    for (const closure of this.#closures.filter(({ toMs }) => first.requestedAtMs < toMs)) {
+      if (isLoad(second) && this.#mayLoadAt(second.grantedAtMs, closure)) return LIMITS.loadDuringPause;
+      if (promise !== "S1" || fromMs < closure.fromMs) continue;
+      const isAfterPause = fromMs >= closure.fromMs + pauseMs;
+      if (isAfterPause && leaseMs > pauseMs) return LIMITS.longLease;
+      // Its last leases end after the pause, and a steal on the new primary does not wait for them.
+      const mayOverlap = isAfterPause || first.steal === true || second.steal === true;
+      if (closure.hasFormerPrimary && mayOverlap && fromMs < closure.toMs + leaseMs) return LIMITS.formerPrimary;
+    }
+    return undefined;
   }
 
-  /** Steals and takeovers do not count, and neither do requests whose grant may have been on its way. */
+  /** Steals, takeovers and loads of `singleFlight` do not count, and neither do requests whose grant may have been on its way. */
   firstGrants(): FirstGrant[] {
+    const gated = this.#history.operations.filter((each) => !each.steal && !each.indirect && !isLoad(each));
     return this.#closures.map(({ name, fromMs, toMs, affects = () => true }) => {
-      const counts = ({ requestedAtMs, grantedAtMs = -Infinity, steal, indirect, name: lock }: Operation): boolean =>
-        requestedAtMs > fromMs && grantedAtMs > toMs && steal !== true && indirect !== true && affects(lock);
-      const firstMs = this.#history.operations
+      const counts = ({ requestedAtMs, grantedAtMs = -Infinity, name: lock }: Operation): boolean =>
+        requestedAtMs > fromMs && grantedAtMs > toMs && affects(lock);
+      const firstMs = gated
         .filter(counts)
         .reduce((earliestMs, { grantedAtMs = Infinity }) => Math.min(earliestMs, grantedAtMs), Infinity);
       return { name, afterMs: firstMs === Infinity ? undefined : Math.round(firstMs - toMs) };
     });
   }
 
+  /** `singleFlight` does not wait for a pause, but it does wait for a roll call. */
+  #mayLoadAt(atMs: number = Infinity, closure: Closure): boolean {
+    return closure.isRollCallComplete !== true && closure.fromMs <= atMs && atMs <= this.#opensAtMs(closure);
+  }
+
   /** The time by which the store must deliver grants with a lease of `ttlMs` again. */
-  #opensAtMs({ cause, fromMs, toMs, isRollCallComplete = false }: Closure, ttlMs: number): number {
+  #opensAtMs({ cause, fromMs, toMs, isRollCallComplete = false }: Closure, ttlMs = 0): number {
     const { disturbances, stalls, absences } = this.#history;
     const laterOutages = disturbances.filter((each) => each.impact === "outage" && each.fromMs > toMs);
     const obstacles = new Timeline<Span>([...laterOutages, ...stalls.filter(({ isLocal }) => !isLocal)]);
@@ -128,7 +154,9 @@ export class Recoveries {
     const frozen = absences.filter((each) => each.fromMs <= toMs + ROLL_CALL_MS && each.toMs >= fromMs);
     // A frozen subscriber that is killed never answers.
     const answeredAtMs = Math.max(toMs, ...frozen.map((each) => (this.#died(each.process) ? Infinity : each.toMs)));
-    return answeredAtMs >= latestMs ? latestMs : Math.min(latestMs, obstacles.afterCalm(answeredAtMs, ROLL_CALL_MS));
+    // An unanswered roll call counts as a loss.
+    if (answeredAtMs >= fromMs + this.#recoveryMs) return latestMs;
+    return Math.min(latestMs, obstacles.afterCalm(answeredAtMs, ROLL_CALL_MS));
   }
 
   /**
@@ -149,4 +177,8 @@ export class Recoveries {
   #died(process: string): boolean {
     return this.#history.deaths.has(process);
   }
+}
+
+function isLoad({ name }: Operation): boolean {
+  return name.startsWith(FLIGHT);
 }

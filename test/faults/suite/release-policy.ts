@@ -28,8 +28,9 @@ const VIOLATIONS: Readonly<Record<Check, Finding["kind"]>> = {
   eviction: "note",
 };
 
-/** Maintenance uses the default lease and timeouts, with which holders and requests must survive its procedures. */
-const FINAL_IN_MAINTENANCE: readonly string[] = ["retention", "availability"] satisfies Check[];
+/** These use the default lease and timeouts, so a busy machine does not explain a lost lock or a failed request. */
+const DEFAULT_LEASE_SCENARIOS: readonly Scenario[] = ["maintenance", "recovery"];
+const FINAL_WITH_DEFAULT_LEASE: readonly string[] = ["retention", "availability"] satisfies Check[];
 
 const COMPLAINTS: Readonly<Record<Complaint["kind"], Finding["kind"]>> = {
   error: "failed",
@@ -58,7 +59,7 @@ export function releaseFindings(result: RunResult): Finding[] {
 }
 
 function kindOf(check: string, scenario: Scenario): Finding["kind"] {
-  if (scenario === "maintenance" && FINAL_IN_MAINTENANCE.includes(check)) return "failed";
+  if (DEFAULT_LEASE_SCENARIOS.includes(scenario) && FINAL_WITH_DEFAULT_LEASE.includes(check)) return "failed";
   // This file is not type-checked, so a new check may be missing from the table.
   return VIOLATIONS[check as Check] ?? "failed";
 }

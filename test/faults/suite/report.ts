@@ -12,6 +12,7 @@ const COLUMNS: Readonly<Record<string, (result: RunResult) => string | number>> 
   minutes: ({ minutes }) => minutes,
   verdict: verdictOf,
   faults: ({ faults }) => sum(faults),
+  losses: ({ firstGrants = [] }) => firstGrants.length,
   grants: ({ grants }) => grants,
   violations: ({ violations }) => counted(violations) || 0,
   complaints: ({ complaints }) => complaints.length,
@@ -68,6 +69,7 @@ export function details(result: RunResult): string {
       .map(([check, { judged, waived }]) => `${check} ${judged} / ${waived}`)
       .join(", ")}`,
     ...excuses,
+    `losses: ${result.firstGrants?.length ?? 0}`,
     ...firstGrants,
     probe === undefined
       ? "no server was probed"

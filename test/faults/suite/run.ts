@@ -15,7 +15,7 @@ import { buildCheckout } from "./build.ts";
 import { minimalShortfalls, shortfalls } from "./coverage.ts";
 import { discountedPercent, findingsOf, MAX_WAITER_LEASE_MS, SAFETY_CHECKS } from "./findings.ts";
 import { Fleet } from "./fleet.ts";
-import type { Deployment, Scenario, StartDeployment } from "./deployment.ts";
+import { type Deployment, isRecovery, type Scenario, type StartDeployment } from "./deployment.ts";
 import { DEPLOYMENTS, RECOVERY_DEPLOYMENTS } from "./deployments/index.ts";
 import { SeededRandom } from "./random.ts";
 import { Crashes } from "./crashes.ts";
@@ -72,7 +72,7 @@ const MIN_RECOVERY_MINUTES = 3;
 
 export async function runFaults(options: RunOptions): Promise<RunResult> {
   const { engine, seed, scenario = "crashes", keep } = options;
-  const deployments = scenario === "recovery" ? RECOVERY_DEPLOYMENTS : DEPLOYMENTS;
+  const deployments = isRecovery(scenario) ? RECOVERY_DEPLOYMENTS : DEPLOYMENTS;
   const start = options.start ?? deployments[engine];
   if (start === undefined) throw new Error(`no engine ${engine}; there are ${Object.keys(deployments).join(", ")}`);
   // The memory deployment is assembled from internals, which the build does not export.
@@ -87,7 +87,7 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
     try {
       const selected = select(deployment, scenario, options.only);
       const adapted = adapt(selected, scenario);
-      const used = CRASH_SCENARIOS.has(scenario) ? withShortRecovery(adapted) : adapted;
+      const used = hasShortRecovery(adapted, scenario) ? withShortRecovery(adapted) : adapted;
       const run = new Run(used, directory.path, clock, options);
       result = await run.go().catch((error: unknown) => run.salvage(error));
       return result;
@@ -121,12 +121,16 @@ function adapt(deployment: Deployment, scenario: Scenario): Deployment {
   return Object.create(deployment, { ttlMs: { value: Math.max(ttlMs, LONG_TTL_MS) } }) as Deployment;
 }
 
+function hasShortRecovery({ faults }: Deployment, scenario: Scenario): boolean {
+  if (!CRASH_SCENARIOS.has(scenario)) return scenario === "short-recovery";
+  // An earlier release may not know the option.
+  return process.env[RELEASE_VARIABLE] === undefined && faults.some(({ closes }) => closes !== undefined);
+}
+
 /** Shortens `recoveryMs` with the lease, as their defaults are equal. Otherwise the store would hardly ever be open. */
 function withShortRecovery(deployment: Deployment): Deployment {
-  const { spec, ttlMs: recoveryMs, faults } = deployment;
-  // An earlier release may not know the option.
-  if (spec === undefined || process.env[RELEASE_VARIABLE] !== undefined) return deployment;
-  if (!faults.some(({ closes }) => closes !== undefined)) return deployment;
+  const { spec, ttlMs: recoveryMs } = deployment;
+  if (spec === undefined) return deployment;
   return Object.create(deployment, {
     spec: { value: { ...spec, options: { ...spec.options, recoveryMs } } },
     recoveryMs: { value: recoveryMs },
@@ -137,7 +141,7 @@ function select(deployment: Deployment, scenario: Scenario, only: readonly strin
   if (only === undefined) return deployment;
   const isSelected = ({ name }: { name: string }): boolean => only.some((part) => name.includes(part));
   const { faults, procedures, incidents = [] } = deployment;
-  const all = scenario === "maintenance" ? procedures : scenario === "recovery" ? incidents : faults;
+  const all = scenario === "maintenance" ? procedures : isRecovery(scenario) ? incidents : faults;
   if (!all.some(isSelected))
     throw new Error(`no fault matches ${only.join(", ")}; there are: ${all.map(({ name }) => name).join("; ")}`);
   // Some deployments compute `spec` at each access, so a spread would not do.
@@ -185,7 +189,7 @@ class Run {
     if (CRASH_SCENARIOS.has(scenario)) this.#injector = new Crashes(context, this.#fleet, this.#recorder, seed, pace);
     else if (scenario === "maintenance")
       this.#injector = new Maintenance(deployment, this.#fleet, this.#recorder, seed);
-    else if (scenario === "recovery") this.#injector = new Incidents(deployment, this.#fleet, this.#recorder);
+    else if (isRecovery(scenario)) this.#injector = new Incidents(deployment, this.#fleet, this.#recorder);
     else this.#injector = new BlockedLoops(this.#fleet, seed, deployment.ttlMs);
   }
 

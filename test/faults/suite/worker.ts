@@ -1,5 +1,6 @@
 /** Runs the workloads of one client, and the steps that the controller requests from it. */
-import type { HeldLock } from "../../../src/index.ts";
+import type { RecordedWish } from "../../../engine-kit/history/index.ts";
+import type { HeldLock, LockManager } from "../../../src/index.ts";
 import { sleep } from "../../../src/runtime/clock.ts";
 import { Actor, type ActorParts, type Held } from "./actor.ts";
 import type { RoundCounts, RoundIntervals } from "./load.ts";
@@ -12,6 +13,14 @@ import type { Workload } from "./workloads/workload.ts";
 
 export const FINAL_CHECK_MS = 30_000;
 const RETRY_MS = 100;
+
+export interface Occupation {
+  readonly ttlMs: number;
+  /** How long the lock is held. */
+  readonly forMs: number;
+  /** Uses a manager of its own, which it closes afterwards. Default: false. */
+  readonly hasNewManager?: boolean;
+}
 
 export class Worker {
   readonly #actor: Actor;
@@ -104,18 +113,18 @@ export class Worker {
     if (held !== null) await actor.release(held);
   }
 
-  /** Resolves when it has acquired `name`, however long that takes, and then holds it for `forMs`. */
-  async occupy(name: string, forMs: number): Promise<void> {
+  /** Resolves when it has acquired `name`, however long that takes, and then holds it. */
+  async occupy(name: string, { ttlMs, forMs, hasNewManager = false }: Occupation): Promise<void> {
     const actor = this.#actor;
-    const options = { ttlMs: actor.setting.ttlMs, signal: actor.finishing };
-    while (!actor.finishing.aborted) {
-      const held = await actor.acquire({ name }, () => actor.locks.acquire(name, options));
-      if (held !== null) {
-        this.#lanes = Promise.all([this.#lanes, actor.hold(held, forMs).then(() => actor.release(held))]);
-        return;
-      }
-      await actor.pause(RETRY_MS);
-    }
+    const locks = hasNewManager ? await actor.newManager() : actor.locks;
+    // A new manager connects first, and its request has no order with those of the main manager.
+    const acquiring = this.#acquireEventually(locks, { name, ttlMs, indirect: hasNewManager });
+    const holding = acquiring.then(async (held) => {
+      if (held !== null) await actor.hold(held, forMs).then(() => actor.release(held));
+      if (hasNewManager) await locks.close();
+    });
+    this.#lanes = Promise.all([this.#lanes, holding]);
+    await acquiring;
   }
 
   /** Requests `name`, and resolves when it is queued behind `ahead` others, or holds the lock if it is the first. */
@@ -142,6 +151,18 @@ export class Worker {
     const held = await this.#line.get(name);
     await sleep(this.#actor.clock, 5);
     if (held !== undefined) await this.#actor.release(held);
+  }
+
+  /** Resolves to null if the run ends first. */
+  async #acquireEventually(locks: LockManager, wish: RecordedWish): Promise<Held | null> {
+    const actor = this.#actor;
+    const options = { ttlMs: wish.ttlMs, signal: actor.finishing };
+    while (!actor.finishing.aborted) {
+      const held = await actor.acquire(wish, () => locks.acquire(wish.name, options));
+      if (held !== null) return held;
+      await actor.pause(RETRY_MS);
+    }
+    return null;
   }
 
   get #ttlMs(): number {

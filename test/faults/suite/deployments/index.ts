@@ -44,7 +44,7 @@ export const DEPLOYMENTS: Readonly<Record<string, StartDeployment>> = {
   kubernetes: kubernetesDeployment,
 };
 
-/** The deployments of the "recovery" scenario. They replicate asynchronously, and their clients set no option. */
+/** The deployments of the recovery scenarios. They replicate asynchronously. */
 export const RECOVERY_DEPLOYMENTS: Readonly<Record<string, StartDeployment>> = {
   redis: redisRecoveryDeployment,
   "redis-failover-unconfirmed": sentinelRecoveryDeployment,

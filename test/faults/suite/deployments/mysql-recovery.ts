@@ -1,12 +1,22 @@
-/** A MariaDB primary and an asynchronous replica behind one address, for the recovery scenario. */
+/** A MariaDB primary and an asynchronous replica behind one address, for the recovery scenarios. */
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
-import { follow, promote, startReplicatedPair } from "../../../../servers/mariadb-replication.ts";
-import { DEFAULT_TTL_MS, type Deployment, engineFor, type EngineSpec, type Incident } from "../deployment.ts";
+import { follow, type LogPosition, promote, startReplicatedPair } from "../../../../servers/mariadb-replication.ts";
+import type { MariadbServer } from "../../../../servers/mariadb.ts";
+import {
+  type Deployment,
+  engineFor,
+  type EngineSpec,
+  type Incident,
+  recoveryTtlMs,
+  type Scenario,
+} from "../deployment.ts";
 import { probeTargets } from "../probe/target.ts";
+import type { SeededRandom } from "../random.ts";
+import { failovers, type FailoverSteps } from "./failovers.ts";
 import { copyTables } from "./mysql-failover.ts";
 import { leftovers, sessions } from "./mysql.ts";
 
-export async function mysqlRecoveryDeployment(): Promise<Deployment> {
+export async function mysqlRecoveryDeployment(_: SeededRandom, scenario: Scenario): Promise<Deployment> {
   const pair = await startReplicatedPair({ settings: ["innodb-flush-log-at-trx-commit=0"] });
   const { link } = pair;
   let { primary, replica } = pair;
@@ -18,22 +28,20 @@ export async function mysqlRecoveryDeployment(): Promise<Deployment> {
   const first = engineFor(spec);
   await first.open(); // creates the tables
   await first.close();
-  const failover: Incident = {
-    name: "asynchronous failovers",
-    cause: "failover",
-    freezesHolder: true,
+  const steps: FailoverSteps = {
     prepare: async () => link.set({ toClient: "stall" }),
-    async happen() {
-      await primary.kill();
-      proxy.set({ refuse: true });
+    primary: () => primary,
+    async promote() {
+      link.set({ refuse: true });
       await promote(replica, link);
       [primary, replica] = [replica, primary];
-      // The former primary is rebuilt first, because the copy requires that no client writes.
+      proxy.moveTo(primary.port);
+    },
+    async repair() {
       await replica.restart();
       link.moveTo(primary.port);
-      await follow(replica, primary, link, await copyTables(primary, replica));
-      proxy.moveTo(primary.port);
-      proxy.set({ refuse: false });
+      link.set({ refuse: false });
+      await follow(replica, primary, link, await copySnapshot(primary, replica));
     },
   };
   const restart: Incident = {
@@ -49,11 +57,11 @@ export async function mysqlRecoveryDeployment(): Promise<Deployment> {
     what: "a MariaDB primary with lazy flushing and an asynchronous replica behind one address",
     traits: first.traits,
     spec,
-    ttlMs: DEFAULT_TTL_MS,
+    ttlMs: recoveryTtlMs(scenario),
     roundingMs: 0,
     faults: [],
     procedures: [],
-    incidents: [failover, failover, restart],
+    incidents: [...failovers(steps), { name: "connections reset", happen: async () => proxy.reset() }, restart],
     servers: () => probeTargets("mysql", servers),
     serving: async () => {},
     leftovers: () => leftovers(primary),
@@ -64,4 +72,13 @@ export async function mysqlRecoveryDeployment(): Promise<Deployment> {
       await pair.stop();
     },
   };
+}
+
+/** Copies the tables while clients write to them, and resolves to the position from which `target` must follow. */
+async function copySnapshot(source: MariadbServer, target: MariadbServer): Promise<LogPosition> {
+  await source.query("START TRANSACTION WITH CONSISTENT SNAPSHOT");
+  const [file, position] = await source.query("SHOW STATUS LIKE 'binlog_snapshot_%'");
+  await copyTables(source, target);
+  await source.query("COMMIT");
+  return { file: String(file?.["Value"]), position: Number(position?.["Value"]) };
 }

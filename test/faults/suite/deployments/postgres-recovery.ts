@@ -1,12 +1,14 @@
-/** A PostgreSQL primary and an asynchronous standby behind one address, for the recovery scenario. */
+/** A PostgreSQL primary and an asynchronous standby behind one address, for the recovery scenarios. */
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startStandby, urlThrough } from "../../../../servers/postgres-replicas.ts";
 import { startPostgres } from "../../../../servers/postgres.ts";
-import { DEFAULT_TTL_MS, type Deployment, engineFor, type EngineSpec, type Incident } from "../deployment.ts";
+import { type Deployment, engineFor, type EngineSpec, recoveryTtlMs, type Scenario } from "../deployment.ts";
 import { probeTargets } from "../probe/target.ts";
+import type { SeededRandom } from "../random.ts";
+import { failovers, type FailoverSteps } from "./failovers.ts";
 import { leftovers, sessions } from "./postgres.ts";
 
-export async function postgresRecoveryDeployment(): Promise<Deployment> {
+export async function postgresRecoveryDeployment(_: SeededRandom, scenario: Scenario): Promise<Deployment> {
   let primary = await startPostgres();
   let standby = await startStandby(primary);
   let former = primary;
@@ -15,14 +17,11 @@ export async function postgresRecoveryDeployment(): Promise<Deployment> {
   const first = engineFor(spec);
   await first.open(); // creates the tables
   await first.close();
-  const failover: Incident = {
-    name: "asynchronous failovers",
-    cause: "failover",
-    freezesHolder: true,
+  const steps: FailoverSteps = {
     prepare: async () => standby.link.set({ toClient: "stall" }),
-    async happen() {
+    primary: () => primary,
+    async promote() {
       former = primary;
-      await former.kill();
       await standby.promote();
       primary = standby.server;
       proxy.moveTo(primary.port);
@@ -37,11 +36,15 @@ export async function postgresRecoveryDeployment(): Promise<Deployment> {
     what: "a PostgreSQL primary and an asynchronous standby behind one address",
     traits: first.traits,
     spec,
-    ttlMs: DEFAULT_TTL_MS,
+    ttlMs: recoveryTtlMs(scenario),
     roundingMs: 0,
     faults: [],
     procedures: [],
-    incidents: [failover, { name: "restarts with data", happen: () => primary.restart() }, failover],
+    incidents: [
+      ...failovers(steps),
+      { name: "restarts with data", happen: () => primary.restart() },
+      ...failovers(steps),
+    ],
     servers: () => probeTargets("postgres", [...new Set([primary, standby.server])]),
     serving: async () => {},
     leftovers: () => leftovers(primary),

@@ -11,7 +11,6 @@ import {
   type Scenario,
   type Stage,
 } from "../deployment.ts";
-import { LIMITS } from "../limits.ts";
 import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { frozen, restarted, until } from "../server-faults.ts";
@@ -86,7 +85,8 @@ export async function redisClusterDeployment(seedRandom: SeededRandom, scenario:
       { ...restarted("nodes killed and restarted", (random) => random.pick(nodes)), closes: "restart" },
       {
         name: "nodes emptied",
-        limit: LIMITS.clusterFlush,
+        closes: "flush",
+        losesData: true,
         run: async (_, random) => void (await random.pick(nodes).command("FLUSHALL")),
       },
       {

@@ -1,20 +1,31 @@
-/** Redis without persistence and with asynchronous replicas, for the recovery scenario: behind one address, Sentinel, Cluster. */
+/** Redis without persistence and with asynchronous replicas, for the recovery scenarios: behind one address, Sentinel, Cluster. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { moveSlot } from "../../../../servers/redis-slots.ts";
 import { startRedisCluster, startSentinelRedis } from "../../../../servers/redis-topologies.ts";
 import { REDIS_ADMIN_PASSWORD, REDIS_AUTH, type RedisServer, startRedis } from "../../../../servers/redis.ts";
 import { hashSlot } from "../../../../src/clients/redis/topology/slot.ts";
-import { DEFAULT_TTL_MS, type Deployment, engineFor, type EngineSpec, type Incident } from "../deployment.ts";
+import {
+  type Deployment,
+  engineFor,
+  type EngineSpec,
+  type Incident,
+  recoveryTtlMs,
+  type Scenario,
+} from "../deployment.ts";
 import { probeTargets } from "../probe/target.ts";
+import type { SeededRandom } from "../random.ts";
 import { until } from "../server-faults.ts";
 import { LONG_HOLDS } from "../workloads/elections.ts";
+import { failovers } from "./failovers.ts";
 import { ownerOf } from "./redis-cluster.ts";
 import { connectionsTo, immortalKeys, migrationsDisconnected, replicating } from "./redis.ts";
 
-/** How long Sentinel and the Cluster take to declare a master failed. A shorter time could mistake a busy machine for that. */
-const DOWN_AFTER_MS = 3_000;
+/** Longer than a new client would wait for a server that has just started, with the rounding of the uptime. */
+const UNREACHABLE_MS = 3_000;
 
-export async function redisRecoveryDeployment(): Promise<Deployment> {
+export async function redisRecoveryDeployment(_: SeededRandom, scenario: Scenario): Promise<Deployment> {
+  const ttlMs = recoveryTtlMs(scenario, UNREACHABLE_MS + 1_000);
   const servers = await Promise.all([startRedis(), startRedis()]);
   let [primary, replica] = servers;
   const serving = (): Promise<void> => replicating(async () => primary, 1);
@@ -24,13 +35,10 @@ export async function redisRecoveryDeployment(): Promise<Deployment> {
   };
   await follow();
   const proxy = await startFaultProxy(primary.port);
-  const failover: Incident = {
-    name: "asynchronous failovers",
-    cause: "failover",
-    freezesHolder: true,
+  const [runningFailover, deadFailover] = failovers({
     prepare: () => interruptReplication(primary, [replica]),
-    async happen() {
-      await primary.kill();
+    primary: () => primary,
+    async promote() {
       await replica.promote();
       [primary, replica] = [replica, primary];
       proxy.moveTo(primary.port);
@@ -39,13 +47,25 @@ export async function redisRecoveryDeployment(): Promise<Deployment> {
       await Promise.all([allowReplication([primary]), replica.restartEmpty()]);
       await follow();
     },
+  });
+  const restart = emptyRestart(() => primary, serving);
+  const replacement: Incident = {
+    ...restart,
+    name: "empty replacements that become reachable late",
+    async happen() {
+      proxy.set({ refuse: true });
+      await primary.restartEmpty();
+      await sleep(UNREACHABLE_MS);
+      proxy.set({ refuse: false });
+    },
   };
-  const [flush, frozenFlush] = flushes(() => primary);
+  const reset: Incident = { name: "connections reset", happen: async () => proxy.reset() };
+  const [flush, frozenFlush, longFlush] = flushes(() => primary);
   return {
-    ...withDefaults(`redis://${REDIS_AUTH}${proxy.address}`),
+    ...clientsOf(`redis://${REDIS_AUTH}${proxy.address}`, ttlMs),
     engine: "redis",
     what: "a primary without persistence and an asynchronous replica behind one address",
-    incidents: [flush, emptyRestart(() => primary, serving), failover, frozenFlush],
+    incidents: [flush, runningFailover, replacement, longFlush, reset, flush, restart, deadFailover, frozenFlush],
     servers: () => probeTargets("redis", servers),
     serving,
     leftovers: () => immortalKeys([primary]),
@@ -54,42 +74,54 @@ export async function redisRecoveryDeployment(): Promise<Deployment> {
   };
 }
 
-export async function sentinelRecoveryDeployment(): Promise<Deployment> {
-  const group = await startSentinelRedis({ downAfterMs: DOWN_AFTER_MS });
+export async function sentinelRecoveryDeployment(_: SeededRandom, scenario: Scenario): Promise<Deployment> {
+  const ttlMs = recoveryTtlMs(scenario);
+  const group = await startSentinelRedis({ downAfterMs: downAfterMs(ttlMs) });
   const servers = [group.master, ...group.replicas];
   const addresses = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
   let master = group.master;
   let former = master;
   const others = (): RedisServer[] => servers.filter((server) => server !== master);
   const serving = (): Promise<void> => replicating(async () => master, 2);
-  const failover: Incident = {
-    name: "asynchronous failovers",
-    cause: "failover",
-    freezesHolder: true,
-    prepare: () => interruptReplication(master, others()),
-    async happen() {
+  const untilSwitched = (): Promise<void> =>
+    until("the Sentinels have chosen another master", async () => {
+      const port = await group.masterPort();
+      master = servers.find((server) => server.port === port) ?? former;
+      return master !== former;
+    });
+  const [runningFailover, deadFailover] = failovers({
+    async prepare() {
       former = master;
-      await former.kill();
-      await allowReplication(others());
-      await until("the Sentinels have chosen another master", async () => {
-        const port = await group.masterPort();
-        master = servers.find((server) => server.port === port) ?? former;
-        return master !== former;
-      });
+      await interruptReplication(master, others());
     },
+    primary: () => master,
+    async promote() {
+      master = await group.failOver();
+      await allowReplication(others());
+    },
+    replaceDead: () => allowReplication(others()).then(untilSwitched),
     async repair() {
+      // A Sentinel that still names the former master would lead clients to an empty server.
+      await until("all Sentinels name the new master", async () => {
+        const named = group.sentinels.map((each) =>
+          each.command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", group.masterName),
+        );
+        return (await Promise.all(named)).every((address) => Number((address as string[])[1]) === master.port);
+      });
       await former.restartEmpty();
+      // A promotion rewrites the configuration file, with the password that interrupted the replication.
+      await allowReplication(servers);
       await former.command("REPLICAOF", "127.0.0.1", master.port);
       await serving();
     },
-  };
+  });
   const restart = emptyRestart(() => master, serving);
-  const [flush, frozenFlush] = flushes(() => master);
+  const [flush, frozenFlush, longFlush] = flushes(() => master);
   return {
-    ...withDefaults(`redis+sentinel://${REDIS_AUTH}${addresses}/${group.masterName}`),
+    ...clientsOf(`redis+sentinel://${REDIS_AUTH}${addresses}/${group.masterName}`, ttlMs),
     engine: "redis-failover-unconfirmed",
     what: "a master without persistence, two asynchronous replicas, three Sentinels",
-    incidents: [failover, flush, restart, failover, frozenFlush],
+    incidents: [runningFailover, flush, restart, deadFailover, longFlush, flush, frozenFlush],
     servers: () => probeTargets("redis", [...servers, ...group.sentinels]),
     serving,
     leftovers: () => immortalKeys([master]),
@@ -98,9 +130,11 @@ export async function sentinelRecoveryDeployment(): Promise<Deployment> {
   };
 }
 
-export async function clusterRecoveryDeployment(): Promise<Deployment> {
-  const settings = [`cluster-node-timeout ${DOWN_AFTER_MS}`];
-  const group = await startRedisCluster({ replicas: 1, nodeTimeoutMs: DOWN_AFTER_MS, settings });
+export async function clusterRecoveryDeployment(_: SeededRandom, scenario: Scenario): Promise<Deployment> {
+  const ttlMs = recoveryTtlMs(scenario);
+  const nodeTimeoutMs = downAfterMs(ttlMs);
+  const settings = [`cluster-node-timeout ${nodeTimeoutMs}`];
+  const group = await startRedisCluster({ replicas: 1, nodeTimeoutMs, settings });
   // A failover swaps an element of one list with that of the other.
   const [masters, replicas] = [[...group.nodes], [...group.replicas]];
   const all = [...masters, ...replicas];
@@ -109,23 +143,30 @@ export async function clusterRecoveryDeployment(): Promise<Deployment> {
     await untilServing(all);
   };
   await serving();
-  const failover = (shard: number): Incident => ({
-    name: "asynchronous failovers",
-    cause: "failover",
-    freezesHolder: true,
-    async prepare() {
-      await interruptReplication(masters[shard], [replicas[shard]]);
-      return await namesOn(masters[shard]);
-    },
-    async happen() {
-      await masters[shard].kill();
+  const failoversOf = (shard: number): [Incident, Incident] => {
+    const untilPromoted = async (): Promise<void> => {
       [masters[shard], replicas[shard]] = [replicas[shard], masters[shard]];
       await allowReplication([masters[shard]]);
-      await replicating(async () => masters[shard], 0);
+      await until(
+        "the replica is promoted",
+        async () => ((await masters[shard].command("ROLE")) as string[])[0] === "master",
+      );
       await untilServing(masters);
-    },
-    repair: () => replicas[shard].restart().then(serving),
-  });
+    };
+    return failovers({
+      async prepare() {
+        await interruptReplication(masters[shard], [replicas[shard]]);
+        return await namesOn(masters[shard]);
+      },
+      primary: () => masters[shard],
+      // The former master serves until the new one's announcement reaches it, and then redirects its clients.
+      promote: () => replicas[shard].command("CLUSTER", "FAILOVER", "TAKEOVER").then(untilPromoted),
+      replaceDead: untilPromoted,
+      repair: () => replicas[shard].restart().then(serving),
+    });
+  };
+  const [takeover] = failoversOf(0);
+  const [, election] = failoversOf(2);
   const restart = (shard: number): Incident => ({
     name: "empty restarts",
     cause: "restart",
@@ -138,6 +179,17 @@ export async function clusterRecoveryDeployment(): Promise<Deployment> {
     },
     repair: serving,
   });
+  const flush = (shard: number): Incident => ({
+    name: "flushes",
+    cause: "flush",
+    freezesHolder: true,
+    prepare: () => namesOn(masters[shard]),
+    happen: () => masters[shard].command("FLUSHALL"),
+  });
+  const statisticsReset: Incident = {
+    name: "statistics reset",
+    happen: () => Promise.all(masters.map((master) => master.command("CONFIG", "RESETSTAT"))),
+  };
   const resharding: Incident = {
     name: "slots moved",
     async happen() {
@@ -147,10 +199,10 @@ export async function clusterRecoveryDeployment(): Promise<Deployment> {
     },
   };
   return {
-    ...withDefaults(`redis+cluster://${REDIS_AUTH}${masters.map(({ port }) => `127.0.0.1:${port}`).join(",")}`),
+    ...clientsOf(`redis+cluster://${REDIS_AUTH}${masters.map(({ port }) => `127.0.0.1:${port}`).join(",")}`, ttlMs),
     engine: "redis-cluster",
     what: "a Cluster of three masters without persistence, with an asynchronous replica each",
-    incidents: [failover(0), restart(1), resharding, failover(2), failover(0)],
+    incidents: [takeover, flush(1), statisticsReset, restart(1), resharding, election, flush(0), flush(2)],
     servers: () => probeTargets("redis", all),
     serving,
     leftovers: () => immortalKeys(masters),
@@ -160,18 +212,25 @@ export async function clusterRecoveryDeployment(): Promise<Deployment> {
   };
 }
 
-function withDefaults(
-  url: string,
-): Pick<Deployment, "spec" | "traits" | "ttlMs" | "roundingMs" | "faults" | "procedures"> {
-  const spec: EngineSpec = { kind: "redis", options: { url } };
-  return { spec, traits: engineFor(spec).traits, ttlMs: DEFAULT_TTL_MS, roundingMs: 0, faults: [], procedures: [] };
+/** How long Sentinel and the Cluster take to declare a master failed. A shorter time could mistake a busy machine for that. */
+function downAfterMs(ttlMs: number): number {
+  return Math.min(3_000, ttlMs / 2);
 }
 
-function flushes(master: () => RedisServer): [Incident, Incident] {
-  const happen = (): Promise<unknown> => master().command("FLUSHALL");
+function clientsOf(
+  url: string,
+  ttlMs: number,
+): Pick<Deployment, "spec" | "traits" | "ttlMs" | "roundingMs" | "faults" | "procedures"> {
+  const spec: EngineSpec = { kind: "redis", options: { url } };
+  return { spec, traits: engineFor(spec).traits, ttlMs, roundingMs: 0, faults: [], procedures: [] };
+}
+
+function flushes(master: () => RedisServer): [Incident, Incident, Incident] {
+  const flush = { cause: "flush", hasRollCall: true, happen: () => master().command("FLUSHALL") } as const;
   return [
-    { name: "flushes", cause: "flush", happen },
-    { name: "flushes with a frozen holder", cause: "flush", freezesHolder: true, happen },
+    { ...flush, name: "flushes" },
+    { ...flush, name: "flushes with a frozen holder", freezesHolder: true },
+    { ...flush, name: "flushes with a frozen holder of a long lease", freezesHolder: true, leases: 2 },
   ];
 }
 

@@ -195,12 +195,12 @@ export function replicating(primary: () => Promise<RedisServer>, count: number):
   });
 }
 
-/** Keys that never expire, apart from the recovery markers. A Cluster has one for each node that has been a master. */
+/** Keys that never expire, apart from the recovery markers. A Cluster has some for each node that has been a master. */
 export async function immortalKeys(servers: readonly RedisServer[]): Promise<string[]> {
   const found: string[] = [];
   for (const server of servers) {
     for (const key of (await server.command("KEYS", "*")) as string[]) {
-      if (/^holdfast:recovery-marker(:[0-9a-f]{40})?$/.test(key)) continue;
+      if (/^holdfast:recovery-marker(:[0-9a-f]{40}(:\{\d+\})?)?$/.test(key)) continue;
       if (Number(await server.command("PTTL", key)) === -1) found.push(`the key ${key}, which never ends`);
     }
   }

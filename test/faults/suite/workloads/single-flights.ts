@@ -5,11 +5,13 @@ import { product } from "../product.ts";
 import { recordedRequest } from "./recorded-request.ts";
 import type { Workload } from "./workload.ts";
 
+export const FLIGHT = "flight:value";
+
 export const singleFlights: Workload = {
   needs: () => "singleFlight" in product("."),
   async round(actor, random) {
     const { stepMs } = actor.setting;
-    const name = actor.name("flight:value");
+    const name = actor.name(FLIGHT);
     const holds = new WeakMap<object, Held>();
     const locks: LockRequester = {
       traits: actor.locks.traits,
