@@ -12,16 +12,18 @@ const ENGINES = {
   postgres: {
     start: () => startPostgres({ ownIdentity: true }),
     losses: "holdfast.losses",
+    forever: "'infinity'",
     expiredLoss: "INSERT INTO holdfast.losses VALUES ('old', 'stolen', '2000-01-01')",
   },
   mysql: {
     start: startMariadb,
     losses: "holdfast_losses",
+    forever: "9223372036854775807",
     expiredLoss: "INSERT INTO holdfast_losses VALUES ('old', 'stolen', 0)",
   },
 };
 
-for (const [engine, { start, losses, expiredLoss }] of Object.entries(ENGINES)) {
+for (const [engine, { start, losses, forever, expiredLoss }] of Object.entries(ENGINES)) {
   let started;
   after(async () => await Promise.all((await started)?.map((server) => server.stop()) ?? []));
   const keysOn = async (server): Promise<string[]> =>
@@ -47,6 +49,16 @@ for (const [engine, { start, losses, expiredLoss }] of Object.entries(ENGINES)) 
     assert.equal(keys.length, 1);
     assert.equal(await stateForNewClient(server.url), "open");
     assert.deepEqual(await keysOn(server), keys);
+  });
+
+  test(`${engine}: a new marker replaces the former server's, and no other row`, async (t) => {
+    const [server] = await servers(t);
+    const [former, unknown] = ["server 0 0 none 0 1", "server of a later release"];
+    for (const key of [former, unknown])
+      await server.query(`INSERT INTO ${losses} VALUES ('${key}', 'steal', ${forever})`);
+    assert.equal(await stateForNewClient(server.url), "failover");
+    const others = (await keysOn(server)).filter((key) => !key.includes(" failover "));
+    assert.deepEqual(others, [unknown]);
   });
 
   test(`${engine}: a client that knew another server closes one without a marker, for all clients`, async (t) => {
