@@ -13,12 +13,12 @@ import { randomInt } from "node:crypto";
 import { cpSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { type Area, AREAS, sourceFiles, testFiles } from "./mutants/areas.ts";
+import { type Area, AREAS, isFocused, sourceFiles, testFiles } from "./mutants/areas.ts";
 import { compatibleGroups, describeMutant, drawSample, type Mutant } from "./mutants/mutant.ts";
 import { type Failure, runTest } from "./mutants/run-test.ts";
 import { createSandbox, withMutants } from "./mutants/sandbox.ts";
 import { scriptEdits } from "./mutants/script-edits.ts";
-import { type Runner, searchFile } from "./mutants/search.ts";
+import { type Runner, searchAlone, searchFile } from "./mutants/search.ts";
 import { typescriptEdits } from "./mutants/typescript-edits.ts";
 
 const RESULTS_DIRECTORY = ".runtimes/mutants";
@@ -84,9 +84,12 @@ async function testArea(sandbox: string, name: string, area: Area): Promise<void
   const isDue = (file: string): boolean => (newTests.length > 0 ? newTests.includes(file) : !completed.includes(file));
   for (const file of testFiles(sandbox, area).filter(isDue)) {
     const alive = results.mutants.filter((mutant) => mutant.area === name && mutant.killedBy === undefined);
-    for (const group of compatibleGroups(alive)) {
-      console.log(`[${Math.round(process.uptime())} s] ${name}, ${group.length} alive: ${file}`);
-      for await (const { mutant, failure } of searchFile(run, file, group)) {
+    console.log(`[${Math.round(process.uptime())} s] ${name}, ${alive.length} alive: ${file}`);
+    const searches = isFocused(area, file)
+      ? alive.map((mutant) => searchAlone(run, file, mutant))
+      : compatibleGroups(alive).map((group) => searchFile(run, file, group));
+    for (const search of searches) {
+      for await (const { mutant, failure } of search) {
         if (mutant === undefined) {
           results.baselineFailures.push(failure);
         } else {

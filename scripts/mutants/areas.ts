@@ -1,11 +1,14 @@
 /** The code that safety depends on, and the gate's test files for each part of it. */
 import { globSync } from "node:fs";
+import { matchesGlob } from "node:path";
 
 export interface Area {
   /** Globs below `src/`. */
   readonly sources: readonly string[];
   /** Globs below `test/`, without `.test.ts`. They run in this order, so fast and broad files come first. */
   readonly tests: readonly string[];
+  /** Like `tests`, for fast files that kill most of the mutants. They run first, with one mutant at a time. */
+  readonly focused?: readonly string[];
 }
 
 /** Concurrent jobs take the areas in this order, so a slow one must not be last. */
@@ -24,7 +27,12 @@ export const AREAS: Readonly<Record<string, Area>> = {
     ],
   },
   core: {
-    sources: ["core/contract/*.ts", "core/lease/*.ts", "core/locks/holds/*.ts", "engines/memory/*.ts"],
+    sources: [
+      "core/contract/!(recovery-gate).ts",
+      "core/lease/!(pause|take-over).ts",
+      "core/locks/holds/*.ts",
+      "engines/memory/*.ts",
+    ],
     tests: [
       "core/*-rules",
       "engines/memory/*-rules",
@@ -157,6 +165,36 @@ export const AREAS: Readonly<Record<string, Area>> = {
     sources: ["engines/zookeeper/{*request,grant,lock-session,node-name,own-nodes,queue-view,session-queue}.ts"],
     tests: engineTests("zookeeper"),
   },
+  "recovery-gate": {
+    sources: ["core/contract/recovery-gate.ts", "core/lease/{pause,take-over}.ts"],
+    focused: ["core/pause", "core/recovery-gate*"],
+    tests: ["core/{lease-rules,loss,recipes/hand-over}"],
+  },
+  "recovery-sql": {
+    sources: [
+      "core/lease/sql/{marker,marker-checks}.ts",
+      "engines/{mysql,postgres}/marker-table.ts",
+      "engines/mysql/sql/{add-marker,delete-markers,read-marker}.sql",
+      "engines/postgres/queries/*-marker.sql",
+    ],
+    focused: ["core/sql-marker-rules", "engines/marker-table-rules"],
+    tests: ["clients/sql/marker"],
+  },
+  "recovery-lua": {
+    sources: ["engines/redis/scripts/recovery/*.lua"],
+    focused: ["engines/redis/recovery-script-rules"],
+    tests: ["engines/redis/{roll-call,flush}"],
+  },
+  "recovery-redis": {
+    sources: ["engines/redis/recovery/{marker,restorer,roll-call,server}.ts"],
+    focused: ["engines/redis/recovery-rules"],
+    tests: ["engines/redis/{roll-call,flush,recovery}"],
+  },
+  "recovery-cluster": {
+    sources: ["engines/redis/recovery/{cluster,master*,startup}.ts"],
+    focused: ["engines/redis/master-*"],
+    tests: ["engines/redis/{recovery-rules,cluster-flush}"],
+  },
 };
 
 function engineTests(engine: string): string[] {
@@ -180,6 +218,11 @@ export function sourceFiles(root: string, area: Area): string[] {
 
 /** Paths relative to `root`, in the order in which they run. */
 export function testFiles(root: string, area: Area): string[] {
-  const files = area.tests.flatMap((pattern) => globSync(`test/${pattern}.test.ts`, { cwd: root }).sort());
+  const patterns = [...(area.focused ?? []), ...area.tests];
+  const files = patterns.flatMap((pattern) => globSync(`test/${pattern}.test.ts`, { cwd: root }).sort());
   return [...new Set(files)].filter((file) => !file.endsWith("-long.test.ts"));
+}
+
+export function isFocused({ focused = [] }: Area, file: string): boolean {
+  return focused.some((pattern) => matchesGlob(file, `test/${pattern}.test.ts`));
 }

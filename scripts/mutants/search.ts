@@ -7,6 +7,7 @@ import type { Failure, Target, TestRun } from "./run-test.ts";
 
 /** Only starts an investigation. A kill by timeout is measured against the baseline. */
 const FIRST_TIMEOUT_MS = 25_000;
+const FAST_FILE_TIMEOUT_MS = 5_000;
 const BASELINE_TIMEOUT_MS = 180_000;
 const TIMEOUT_FACTOR = 3;
 const TIMEOUT_MARGIN_MS = 8_000;
@@ -17,6 +18,15 @@ export type Runner = (target: Target, mutants: readonly Mutant[], stepTimeoutMs:
 export interface Finding {
   readonly mutant?: Mutant;
   readonly failure: Failure;
+}
+
+/** For a fast file that kills most mutants, which a bisection would only slow down. */
+export async function* searchAlone(run: Runner, file: string, mutant: Mutant): AsyncGenerator<Finding> {
+  const { failure } = await run({ file }, [mutant], FAST_FILE_TIMEOUT_MS);
+  if (failure === undefined) return;
+  const kill = await confirm(run, { file, test: failure.test }, mutant, BASELINE_TIMEOUT_MS);
+  if (kill === undefined) yield* searchWholeFile(run, file, [mutant]);
+  else yield kill;
 }
 
 export async function* searchFile(run: Runner, file: string, group: readonly Mutant[]): AsyncGenerator<Finding> {
@@ -60,7 +70,6 @@ async function* searchWholeFile(run: Runner, file: string, group: readonly Mutan
   }
 }
 
-/** A kill requires that the target fails with one mutant alone, then passes without it, and then fails with it again. */
 async function bisect(
   run: Runner,
   target: Target,
@@ -73,8 +82,11 @@ async function bisect(
   // A premature timeout while narrowing only wastes the search.
   const attempt = await run(target, first, first.length > 1 ? timeoutMs / 2 : timeoutMs);
   if (attempt.failure === undefined) return bisect(run, target, second, timeoutMs);
-  if (first.length > 1) return bisect(run, target, first, timeoutMs);
+  return first.length > 1 ? bisect(run, target, first, timeoutMs) : confirm(run, target, mutant, timeoutMs);
+}
 
+/** The target has failed with `mutant` alone. A kill requires that it now passes without it, and then fails with it again. */
+async function confirm(run: Runner, target: Target, mutant: Mutant, timeoutMs: number): Promise<Finding | undefined> {
   const baseline = await run(target, [], timeoutMs);
   if (baseline.failure !== undefined) return undefined;
   const { failure } = await run(target, [mutant], timeoutAfter(baseline));

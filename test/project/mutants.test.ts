@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { AREAS, sourceFiles, testFiles } from "../../scripts/mutants/areas.ts";
 import { applyEdits } from "../../scripts/mutants/mutant.ts";
 import { scriptEdits } from "../../scripts/mutants/script-edits.ts";
-import { searchFile } from "../../scripts/mutants/search.ts";
+import { searchAlone, searchFile } from "../../scripts/mutants/search.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 
@@ -29,16 +29,28 @@ for (const [what, fails, expected] of [
   ["load until the confirmation", ({ runs }) => runs !== 2 && runs <= 5, []],
   ["the original code", () => true, [undefined]],
 ] as const) {
-  test(`a failure that is caused by ${what}`, async () => {
-    let runs = 0;
-    const run = async (target, mutants) => ({
-      failure: fails({ target, mutants, runs: ++runs }) ? { file: "file", test: "test" } : undefined,
-      longestStepMs: 1,
-    });
-    const findings = await Array.fromAsync(searchFile(run, "file", ["a", "b", "c", "d", "e"]));
-    assert.deepEqual(
-      findings.map(({ mutant }) => mutant),
-      expected,
-    );
+  test(`a failure that is caused by ${what}`, async () =>
+    assert.deepEqual(await mutantsFound(searchFile(runnerThat(fails), "file", ["a", "b", "c", "d", "e"])), expected));
+}
+
+for (const [what, fails, expected] of [
+  ["the mutant", ({ mutants }) => mutants.length > 0, ["a"]],
+  ["the mutant, but only in the whole file", ({ mutants, target }) => mutants.length > 0 && !target.test, ["a"]],
+  ["chance", ({ runs }) => runs === 1, []],
+  ["the original code", () => true, [undefined]],
+] as const) {
+  test(`a failure with one mutant that is caused by ${what}`, async () =>
+    assert.deepEqual(await mutantsFound(searchAlone(runnerThat(fails), "file", "a")), expected));
+}
+
+function runnerThat(fails) {
+  let runs = 0;
+  return async (target, mutants) => ({
+    failure: fails({ target, mutants, runs: ++runs }) ? { file: "file", test: "test" } : undefined,
+    longestStepMs: 1,
   });
+}
+
+function mutantsFound(search) {
+  return Array.fromAsync(search, ({ mutant }) => mutant);
 }
