@@ -99,7 +99,8 @@ async function shareSchedule(t, store) {
   const runs = [];
   const run = (_, { key }) => runs.push(key);
 
-  void current.scheduleJob(locks, "yearly", yearly, run);
+  const first = new AbortController();
+  void current.scheduleJob(locks, "yearly", { ...yearly, signal: first.signal }, run);
   await eventually(
     60_000,
     "the registration",
@@ -119,6 +120,7 @@ async function shareSchedule(t, store) {
   assert.deepEqual([isPaused, history[0].period, history[1].period], [true, "old", "new"]);
   await current.resumeJob(locks, "yearly");
   assert.equal((await previous.describeJob(old, "yearly")).isPaused, false);
+  first.abort();
   void current.scheduleJob(locks, "yearly", yearly, run);
   await eventually(
     60_000,
