@@ -14,6 +14,7 @@ export {
   HoldfastError,
   LockLostError,
   LockTimeoutError,
+  MissedTickError,
   NotSupportedError,
   StaleTokenError,
 } from "./runtime/errors.ts";

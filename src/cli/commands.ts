@@ -282,7 +282,7 @@ export const COMMANDS: readonly CommandSpec[] = [
   {
     name: "trigger",
     usage: ["trigger NAME"],
-    summary: "run the job NAME once, on a replica that schedules it",
+    summary: "run the latest tick of the job NAME on one of its replicas",
     names: ["jobs"],
     groups: reporting(),
   },

@@ -46,6 +46,7 @@ const CODES: Record<ErrorCode, number> = {
   LOCK_LOST: EXIT.lost,
   STALE_TOKEN: EXIT.lost,
   STALE_SNAPSHOT: EXIT.failure,
+  MISSED_TICK: EXIT.failure,
   ENGINE_UNAVAILABLE: EXIT.unreachable,
   CONFIG: EXIT.config,
   CLOSED: EXIT.config,

@@ -52,8 +52,8 @@ export function healthToJson(job: JobSummary): Record<string, unknown> {
   };
 }
 
-export function runsToJson({ runs, isRunning }: JobSummary): Record<string, unknown>[] {
-  return runs.map((run, index) => runToJson(run, isRunning && index === 0));
+export function runsToJson({ runs, lastRun, isRunning }: JobSummary): Record<string, unknown>[] {
+  return runs.map((run) => runToJson(run, isRunning && run === lastRun));
 }
 
 function runToJson(run: JobLastRun, isRunning: boolean): Record<string, unknown> {
@@ -102,17 +102,20 @@ export function describeJobHealth(job: JobSummary): string[] {
   if (job.isPaused) lines.push("paused: no tick runs until 'holdfast resume'");
   if (job.isTriggered) lines.push("triggered: the run is waiting for a replica");
   if (job.nextRetryMs !== null) lines.push(`next retry: ${isoTime(job.nextRetryMs)}`);
+  const position = run === null ? job.runs.length : job.runs.indexOf(run);
+  for (const { period } of job.runs.slice(0, position)) lines.push(`missed: ${period}`);
   if (run === null) return lines;
   lines.push(`last run: ${describeRun(run, job.isRunning)}`);
   if (run.outcome !== "succeeded")
     lines.push(`last success: ${lastSuccessMs === null ? "none" : isoTime(lastSuccessMs)}`);
   else if (job.isFailed) lines.push("the run of the latest period did not succeed");
-  if (job.runs.length > 1)
-    lines.push("earlier runs:", ...job.runs.slice(1).map((each) => `  ${describeRun(each, false)}`));
+  const earlier = job.runs.slice(position + 1);
+  if (earlier.length > 0) lines.push("earlier runs:", ...earlier.map((each) => `  ${describeRun(each, false)}`));
   return lines;
 }
 
 function describeRun(run: JobLastRun, isRunning: boolean): string {
+  if (run.outcome === "missed") return `${run.period} missed`;
   const outcome = isRunning ? "is in progress" : run.outcome === "unknown" ? "was interrupted" : run.outcome;
   const code = run.exitCode ? ` with exit code ${run.exitCode}` : "";
   const duration = run.durationMs === null ? "" : ` after ${describeMs(run.durationMs)}`;

@@ -56,7 +56,8 @@ export interface ScheduleJobOptions extends Omit<CronJobOptions, "at" | "backfil
   signal?: AbortSignal | undefined;
   /**
    * A replica that starts runs the latest tick if that was missed. This limits the age of that tick, in milliseconds; an
-   * older one is reported instead. Default: no limit.
+   * older one is reported instead. `Infinity` removes the limit. Default: one hour for a tick that never started, and no
+   * limit for the retries of one that failed.
    */
   catchUpMs?: number | undefined;
   /**
@@ -76,7 +77,8 @@ export interface ScheduleJobOptions extends Omit<CronJobOptions, "at" | "backfil
   waitMs?: number | undefined;
   /**
    * Receives the error of each failed or interrupted run, of a run that died with another process, and of a tick that
-   * could not start. Default: a warning with the code HOLDFAST_JOB_FAILED.
+   * could not start. For ticks that were missed or skipped, it receives a `MissedTickError` and the first of them.
+   * Default: a warning with the code HOLDFAST_JOB_FAILED or HOLDFAST_JOB_SKIPPED.
    */
   onError?: ((error: unknown, period: JobPeriod) => unknown) | undefined;
 }
@@ -198,17 +200,18 @@ export interface JobError {
   readonly message: string;
 }
 
-/** A recent run of a job, on any host. */
+/** A recent run of a job on any host, or a series of missed ticks. */
 export interface JobLastRun {
-  /** The key of its period. */
+  /** The key of its period or trigger. Several missed ticks have the keys of the first and the last, as `FIRST/LAST`. */
   readonly period: string;
+  /** The client that ran it, or that recorded the missed ticks. */
   readonly by: LockHolder;
-  /** In milliseconds since the Unix epoch, on the clock of the host that ran it. */
+  /** In milliseconds since the Unix epoch, on the clock of the host that ran it; or the time of the first missed tick. */
   readonly startMs: number;
   /** Null unless the run recorded its end. */
   readonly durationMs: number | null;
-  /** "unknown" while it runs, and after a crash or an aborted `lock.signal`. */
-  readonly outcome: "succeeded" | "failed" | "unknown";
+  /** "unknown" while it runs, and after a crash or an aborted `lock.signal`. `lastRun` is never "missed". */
+  readonly outcome: "succeeded" | "failed" | "unknown" | "missed";
   /** The exit code of a command, or the `exitCode` property of a callback's result or error. */
   readonly exitCode: number | null;
   /** Null unless the run recorded an error. */
@@ -222,7 +225,7 @@ export interface JobSummary {
   readonly schedule: JobSchedule | CronSchedule;
   /** Null before the first run. */
   readonly lastRun: JobLastRun | null;
-  /** The last ten runs, newest first. */
+  /** The last ten runs and series of missed ticks, newest first. */
   readonly runs: readonly JobLastRun[];
   /** When the last successful run ended. */
   readonly lastSuccessMs: number | null;

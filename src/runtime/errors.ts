@@ -8,6 +8,7 @@ export type ErrorCode =
   | "DEADLOCK"
   | "STALE_TOKEN"
   | "STALE_SNAPSHOT"
+  | "MISSED_TICK"
   | "ENGINE_UNAVAILABLE"
   | "CONFIG"
   | "CLOSED"
@@ -201,6 +202,21 @@ export class StaleTokenError extends HoldfastError {
   }
 }
 
+/** `scheduleJob` passes this to `onError` for a tick that did not run, or for a series of them. */
+export class MissedTickError extends HoldfastError {
+  override readonly name: string = "MissedTickError";
+  /** The key of the first missed tick. */
+  readonly first: string;
+  /** The key of the last one, which equals `first` for a single tick. */
+  readonly last: string;
+
+  constructor(message: string, first: string, last: string) {
+    super("MISSED_TICK", message);
+    this.first = first;
+    this.last = last;
+  }
+}
+
 /** The store is unreachable or did not respond in time. The operation may or may not have taken effect. */
 export class EngineUnavailableError extends HoldfastError {
   override readonly name: string = "EngineUnavailableError";
@@ -242,6 +258,7 @@ brand(LockTimeoutError, "LockTimeoutError");
 brand(DeadlockError, "DeadlockError");
 brand(LockLostError, "LockLostError");
 brand(StaleTokenError, "StaleTokenError");
+brand(MissedTickError, "MissedTickError");
 brand(EngineUnavailableError, "EngineUnavailableError");
 brand(ConfigError, "ConfigError");
 brand(ClosedError, "ClosedError");

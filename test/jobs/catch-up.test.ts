@@ -41,8 +41,9 @@ for (const [name, { before = {}, options = before, downMs = 1.5 * HOUR, ran = []
     const { clock, startThree, times, messages } = await afterDowntime(downMs, before);
     await startThree(options);
     await clock.advance(MINUTE);
-    assert.deepEqual([times(), messages.length], [ran, report ? 1 : 0], messages.join());
-    if (report) assert.match(messages[0], report);
+    const others = messages.filter((message) => !/moves the next tick/.test(message));
+    assert.deepEqual([times(), others.length], [ran, report ? 1 : 0], messages.join());
+    if (report) assert.match(others[0], report);
   });
 }
 
@@ -125,9 +126,9 @@ test("catching up does not repeat a tick that a more frequent schedule ran, even
     await locks.close();
     await clock.advance(stoppedMs);
     await start({ cron: "0 1 * * *" });
-    const missed = stoppedMs > 10 * MINUTE ? ["HOLDFAST_JOB_SKIPPED"] : [];
+    const expected = [...(stoppedMs > 10 * MINUTE ? ["MISSED_TICK"] : []), "HOLDFAST_JOB_SCHEDULE"];
     await clock.advance(MINUTE);
-    assert.deepEqual([times().filter((time) => time === "01:00"), reports], [["01:00"], missed]);
+    assert.deepEqual([times().filter((time) => time === "01:00"), reports], [["01:00"], expected]);
   }
 });
 

@@ -76,9 +76,9 @@ test("a trigger waits for a run in progress and for a replica, but not for a res
 test("a trigger whose failed run is cleared does not run again", async () => {
   const { clock, start, runs } = createFleet();
   const { locks } = await start({}, fail);
-  const runKey = await triggerJob(locks, "job");
+  await triggerJob(locks, "job");
   await clock.advance(MINUTE);
-  assert.equal((await locks.clearJob("job")).key, runKey);
+  assert.equal((await locks.clearJob("job")).key, runs[0].key);
   await start();
   await clock.advance(MINUTE);
   assert.deepEqual([runs.length, (await describeJob(locks, "job")).isTriggered], [1, false]);

@@ -152,10 +152,10 @@ test("with retryFailed, a replica does not repeat work that it could not record"
   assert.deepEqual([runs.length, reports.length], [1, 1]);
 });
 
-test("a tick behind a long run waits until the next, and a series of skipped ticks is reported once", async () => {
+test("a tick behind a long run waits until the next, and a series of skipped ticks is reported at its start and end", async () => {
   for (const [waitMs, runMs, expected, skips] of [
     [undefined, 15 * MINUTE, ["00:10", "00:20", "00:30", "00:40", "00:50"], 0],
-    [undefined, 35 * MINUTE, ["00:10", "00:40", "00:50"], 1],
+    [undefined, 35 * MINUTE, ["00:10", "00:40", "00:50"], 2],
     [undefined, DAY, ["00:10"], 1],
     [5_000, 15 * MINUTE, ["00:10", "00:30", "00:40", "00:50"], 1],
     [0, DAY, ["00:10"], 1],
@@ -163,7 +163,7 @@ test("a tick behind a long run waits until the next, and a series of skipped tic
     const { clock, start, runs, times, reports } = createFleet();
     await start({ ...TEN_MINUTES, waitMs }, () => runs.length === 1 && sleep(clock, runMs));
     await clock.advance(59 * MINUTE);
-    assert.deepEqual([times(), reports], [expected, Array(skips).fill("HOLDFAST_JOB_SKIPPED")]);
+    assert.deepEqual([times(), reports], [expected, Array(skips).fill("MISSED_TICK")]);
   }
 });
 
@@ -264,7 +264,13 @@ test("after a suspend, only the latest tick runs", async () => {
   await start();
   clock.jumpWall(5.5 * HOUR);
   await clock.advance(0.5 * HOUR);
-  assert.deepEqual([times(), reports], [["05:00", "06:00"], ["HOLDFAST_JOB_SKIPPED"]]);
+  assert.deepEqual(
+    [times(), reports],
+    [
+      ["05:00", "06:00"],
+      ["HOLDFAST_JOB_SKIPPED", "MISSED_TICK"],
+    ],
+  );
 });
 
 test("a clock that goes back repeats no tick, even after its record has expired", async () => {

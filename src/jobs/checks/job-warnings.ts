@@ -19,6 +19,7 @@ export const JOB_WARNINGS = {
   failed: "HOLDFAST_JOB_FAILED",
   lockLost: "HOLDFAST_JOB_LOCK_LOST",
   notRecorded: "HOLDFAST_JOB_NOT_RECORDED",
+  restored: "HOLDFAST_JOB_RESTORED",
 } as const;
 
 export function warning(kind: keyof typeof JOB_WARNINGS, name: string, text: string): JobWarning {

@@ -1,4 +1,6 @@
 /** Finds in a job's history the work that no process may have reported: missed ticks, and a run that died. */
+import type { Client } from "../../core/contract/engine.ts";
+import { labelled } from "../../core/locks/codec.ts";
 import { LockLostError } from "../../runtime/errors.ts";
 import type { Tick, Ticks } from "../calendar/cron.ts";
 import type { JobWarning } from "../job.ts";
@@ -6,7 +8,9 @@ import type { JobHistory } from "../records/job-history.ts";
 import type { JobRecords } from "../records/job-records.ts";
 import { warning } from "./job-warnings.ts";
 import type { JobPeriod } from "../calendar/period.ts";
-import { ticksOf } from "../calendar/schedule.ts";
+import { pausedSpans } from "../records/pauses.ts";
+import { describeMissed, earlierRunsWith } from "../records/recent-runs.ts";
+import { type Schedule, ticksOf } from "../calendar/schedule.ts";
 import { isoTime } from "../calendar/time-zone.ts";
 
 export const EXACT = { isExact: true } as const;
@@ -24,22 +28,55 @@ export interface DeadRun {
   readonly error: LockLostError;
 }
 
-/** The ticks before `untilMs` that have neither started nor been reported, and that no pause excuses. */
+/** The ticks before `untilMs` that have neither started nor been recorded as missed. A pause separates two series. */
 export async function findMissedTicks(
   records: JobRecords,
   { schedule, scheduledMs, reportedMs = 0, latest }: JobHistory,
   untilMs: number,
-): Promise<MissedTicks | undefined> {
-  // Another scheduler can fire at any time within a window.
-  const hasTicks = schedule.cron !== undefined || schedule.isInterval;
-  if (!hasTicks || (latest === null && scheduledMs === undefined)) return undefined;
+): Promise<MissedTicks[]> {
+  if (latest === null && scheduledMs === undefined) return [];
   const isLatestOwn = latest !== null && latest.startMs >= (scheduledMs ?? 0);
   const fromMs = Math.max(isLatestOwn ? latest.endMs : Number(scheduledMs), reportedMs);
-  if (fromMs >= untilMs) return undefined;
-  // This host may not know the recorded time zone.
-  const ticks = await ticksOf(schedule).catch(() => undefined);
-  if (ticks === undefined || ticksBetween(ticks, fromMs, untilMs) === undefined) return undefined;
-  return ticksBetween(ticks, Math.max(fromMs, await records.readExcusedMs()), untilMs);
+  return await unpausedTicks(records, schedule, fromMs, untilMs);
+}
+
+/** `untilMs` is exclusive. */
+export async function unpausedTicks(
+  records: JobRecords,
+  schedule: Schedule,
+  fromMs: number,
+  untilMs: number,
+): Promise<MissedTicks[]> {
+  const ticks = fromMs < untilMs ? await knownTicks(schedule) : undefined;
+  if (ticks === undefined || ticksBetween(ticks, fromMs, untilMs) === undefined) return [];
+  const series: (MissedTicks | undefined)[] = [];
+  let nextMs = fromMs;
+  for (const [pausedMs, resumedMs] of pausedSpans(await records.readPauses())) {
+    series.push(ticksBetween(ticks, nextMs, Math.min(pausedMs, untilMs)));
+    nextMs = Math.max(nextMs, resumedMs);
+  }
+  return [...series, ticksBetween(ticks, nextMs, untilMs)].filter((each) => each !== undefined);
+}
+
+/** Undefined for the windows of another scheduler, which can fire at any time, and for a zone that this host lacks. */
+export async function knownTicks(schedule: Schedule): Promise<Ticks | undefined> {
+  return schedule.cron === undefined && !schedule.isInterval
+    ? undefined
+    : await ticksOf(schedule).catch(() => undefined);
+}
+
+/** Enters each series in the history. `client` holds the job's lock. */
+export function withMissedTicks(history: JobHistory, missed: readonly MissedTicks[], client: Client): JobHistory {
+  const { label, host, pid } = labelled(client);
+  return missed.reduce((before, { ticks, first, last }) => {
+    const keys = {
+      previous: ticks(first.startMs - 1, EXACT).key,
+      first: first.key,
+      last: last.key,
+      startMs: first.startMs,
+    };
+    return { ...before, earlier: earlierRunsWith(before, keys, { label, host, pid }), reportedMs: last.startMs + 1 };
+  }, history);
 }
 
 /** `untilMs` is exclusive. */
@@ -53,9 +90,14 @@ export function ticksBetween(ticks: Ticks, fromMs: number, untilMs: number): Mis
 /** `reason` tells why the last of them is not caught up. */
 export function missedWarning(name: string, { first, last }: MissedTicks, reason?: string): JobWarning {
   const isOne = first.startMs === last.startMs;
-  const missed = isOne ? `period ${first.key} was missed` : `the ticks from ${first.key} to ${last.key} were missed`;
+  const missed = describeMissed(first.key, last.key);
   if (reason === undefined) return warning("skipped", name, missed);
-  return warning("skipped", name, `${missed}. ${isOne ? "It" : "The last"} is not caught up, because ${reason}.`);
+  const advice = "To run it before the next tick, use 'holdfast trigger' or triggerJob.";
+  return warning(
+    "skipped",
+    name,
+    `${missed}. ${isOne ? "It" : "The last"} is not caught up, because ${reason}. ${advice}`,
+  );
 }
 
 /** The last run, if it has recorded no end. It is dead if the caller holds the job's lock. */

@@ -1,27 +1,22 @@
 /** An operator's commands. None of them takes the job's lock, so they also work while a run is in progress. */
 import { ConfigError, printable } from "../../runtime/errors.ts";
-import { JOB_RECORD_PREFIX } from "../../core/contract/markers.ts";
-import { newRequestId } from "../../core/contract/name.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
 import { checkName } from "../../core/locks/options.ts";
-import { bookkeepingRequest } from "../records/bookkeeping-request.ts";
+import { underCommandLock } from "../records/bookkeeping-request.ts";
 import { markersOf } from "../records/hold-markers.ts";
 import type { ScheduledJobs } from "../job.ts";
 import { findJob } from "../wrappers.ts";
-import { JobRecords } from "../records/job-records.ts";
-import { announceTrigger } from "../records/trigger-log.ts";
-
-/** Serializes the commands for all jobs. */
-const LOCK_NAME = `${JOB_RECORD_PREFIX}commands`;
-/** Outlasts the default lease of a command that has crashed. */
-const LOCK_WAIT_MS = 60_000;
-const RUN_KEY_ID_LENGTH = 8;
+import { JobRecords, TRIGGER_PREFIX } from "../records/job-records.ts";
+import { withSpans } from "../records/pauses.ts";
+import { announce, newId } from "../records/trigger-log.ts";
 
 /**
- * Makes one replica that schedules the job run it once, even if it is paused. The run starts after the next poll (see
- * `triggerPollMs`), or after a run in progress, and its callback receives the latest tick. It is not retried. A trigger
- * replaces one that is still waiting, and expires after a day.
- * @returns The key under which `describeJob` lists the run, as soon as the trigger is stored.
+ * Makes one replica run the job's latest tick, even if the job is paused or the tick has run before. The run starts after
+ * the next poll (see `triggerPollMs`), or after a run in progress, and claims the tick as a scheduled run does.
+ * If a scheduled run starts first, it satisfies the trigger. A trigger replaces one that is still waiting, and expires
+ * after a day.
+ * @returns As soon as the trigger is stored, the key under which `describeJob` lists its run. A scheduled run keeps the
+ * key of its tick.
  * @throws `ConfigError` unless `scheduleJob` has scheduled the job on replicas that poll for triggers.
  * @example
  * import { connect, describeJob, triggerJob } from "holdfast";
@@ -32,7 +27,7 @@ const RUN_KEY_ID_LENGTH = 8;
  * await locks.close();
  */
 export async function triggerJob(locks: ScheduledJobs, name: string): Promise<string> {
-  return await command(locks, name, async (records, { clock, client, engine }, storedName) => {
+  return await command(locks, name, async (records, requests, storedName) => {
     const { schedule, history } = await records.readState();
     if (schedule === null) throw unknownJob(name);
     if (history?.value.scheduledMs === undefined) {
@@ -48,9 +43,9 @@ export async function triggerJob(locks: ScheduledJobs, name: string): Promise<st
           "which is the default on Neon and Upstash. Restart them with a triggerPollMs such as 5000.",
       );
     }
-    const runKey = `trigger-${newRequestId(clock).slice(0, RUN_KEY_ID_LENGTH)}`;
-    await records.writeTrigger(runKey, client);
-    await announceTrigger(markersOf(engine), storedName, runKey, client);
+    const runKey = TRIGGER_PREFIX + newId(requests);
+    await records.writeTrigger(runKey, requests.client);
+    await announce(requests, storedName);
     return runKey;
   });
 }
@@ -61,28 +56,35 @@ export async function triggerJob(locks: ScheduledJobs, name: string): Promise<st
  * @throws `ConfigError` unless the store has a schedule for the job.
  */
 export async function pauseJob(locks: ScheduledJobs, name: string): Promise<boolean> {
-  return await command(locks, name, async (records, { client }) => {
-    if ((await records.readPause()) !== null) return false;
+  return await command(locks, name, async (records, requests, storedName) => {
+    const { client, clock } = requests;
+    const pauses = await records.readPauses();
+    if (pauses.current !== null) return false;
     const { schedule } = await records.readState();
     if (schedule === null) throw unknownJob(name);
     if (schedule.runKey !== undefined) throw refusal(name, "has no schedule to pause, because it only uses run keys");
-    await records.writePause(client);
+    await records.writePauses(pauses, { ...pauses, current: { sinceMs: clock.wallMs(), client } }, client);
+    await announce(requests, storedName);
     return true;
   });
 }
 
 /**
- * Ends a pause. The job continues with its next tick, and earlier ones are neither caught up nor reported. Resolves to
+ * Ends a pause. The job continues with its next tick, and earlier ones are not caught up. Resolves to
  * false if the job was not paused.
  * @throws `ConfigError` if the store has no record of the job.
  */
 export async function resumeJob(locks: ScheduledJobs, name: string): Promise<boolean> {
-  return await command(locks, name, async (records, { client, clock }) => {
-    if ((await records.readPause()) === null) {
+  return await command(locks, name, async (records, requests, storedName) => {
+    const pauses = await records.readPauses();
+    if (pauses.current === null) {
       if ((await records.readState()).schedule === null) throw unknownJob(name);
       return false;
     }
-    await records.endPause(clock.wallMs(), client);
+    const { sinceMs } = pauses.current;
+    const past = withSpans(pauses.past, [[sinceMs, Math.max(Math.ceil(requests.clock.wallMs()), sinceMs + 1)]]);
+    await records.writePauses(pauses, { current: null, past }, requests.client);
+    await announce(requests, storedName);
     return true;
   });
 }
@@ -95,8 +97,7 @@ async function command<T>(
   checkName(name);
   const { requests, storedName } = await findJob(locks, name);
   const records = new JobRecords(markersOf(requests.engine), storedName);
-  const resolved = bookkeepingRequest(requests, LOCK_NAME, LOCK_WAIT_MS);
-  return await requests.keeper.during(requests.scoped(resolved, () => work(records, requests, storedName)));
+  return await underCommandLock(requests, () => work(records, requests, storedName));
 }
 
 function unknownJob(name: string): ConfigError {

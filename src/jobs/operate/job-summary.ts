@@ -4,15 +4,17 @@ import { READ_BYTES } from "../../core/locks/manager/backlog.ts";
 import { labelled } from "../../core/locks/codec.ts";
 import { checkName, checkObject } from "../../core/locks/options.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
-import { bookkeepingRequest } from "../records/bookkeeping-request.ts";
+import { bookkeepingRequest, underCommandLock } from "../records/bookkeeping-request.ts";
 import { expressionOf } from "../calendar/cron.ts";
 import { markersOf } from "../records/hold-markers.ts";
 import type { JobFilter, JobSummary, JobSummaryOptions, ScheduledJobs } from "../job.ts";
 import { findJobs } from "../records/job-directory.ts";
 import { findJob } from "../wrappers.ts";
-import { afterStart, type JobHistory, retryDueMs } from "../records/job-history.ts";
+import { afterStart, hasSucceeded, type JobHistory, retryDueMs } from "../records/job-history.ts";
 import { JobRecords, type JobState } from "../records/job-records.ts";
 import { MAX_EARLY_MS, ORDINARY_DELAY_MS } from "../calendar/period.ts";
+import { resumedMs } from "../records/pauses.ts";
+import { announce } from "../records/trigger-log.ts";
 import { recentRuns } from "../records/recent-runs.ts";
 import {
   lengthText,
@@ -84,7 +86,10 @@ export async function forgetJob(locks: ScheduledJobs, name: string): Promise<boo
   const records = new JobRecords(markersOf(requests.engine), storedName);
   const forget = async (): Promise<boolean> => {
     if ((await records.readState()).schedule === null) return false;
+    const wasPaused = (await records.readPause()) !== null;
     await records.deleteState();
+    // Otherwise a replica would restore the pause after a flush.
+    if (wasPaused) await underCommandLock(requests, () => announce(requests, storedName));
     return true;
   };
   return await requests.keeper.during(requests.scoped(resolved, forget));
@@ -120,16 +125,17 @@ async function summarize(requests: Requests, name: string, graceMs: number | und
     const unrepaired = latest?.wasMadeUp ? [run] : [run, latest];
     const outcomes = unrepaired.flatMap((each) => (each && !(isRunning && each.id === run?.id) ? each.outcome : []));
     const isScheduled = history?.scheduledMs !== undefined;
-    const [excusedMs, trigger] = await Promise.all([
-      records.readExcusedMs(),
+    const [pauses, trigger] = await Promise.all([
+      records.readPauses(),
       isScheduled ? records.readTrigger(nowMs) : null,
     ]);
+    const excusedMs = resumedMs(pauses);
     const isPaused = excusedMs === Infinity;
     const runs = recentRuns(history);
     return {
       name,
       schedule: asOptions(schedule),
-      lastRun: runs[0] ?? null,
+      lastRun: runs.find(({ outcome }) => outcome !== "missed") ?? null,
       runs,
       lastSuccessMs: history?.lastSuccessMs ?? null,
       nextMs: current.period.endMs,
@@ -147,7 +153,7 @@ async function summarize(requests: Requests, name: string, graceMs: number | und
 
 function nextRetryMs(history: JobHistory | undefined, nowMs: number): number | null {
   const latest = history?.latest;
-  if (latest?.retryDelayMs === undefined || latest.outcome === "succeeded") return null;
+  if (latest?.retryDelayMs === undefined || hasSucceeded(latest)) return null;
   const dueMs = Math.max(retryDueMs(history, latest.id, latest.retryDelayMs), nowMs);
   return dueMs < latest.endMs ? dueMs : null;
 }

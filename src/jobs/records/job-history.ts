@@ -1,7 +1,6 @@
 /** The durable record of a job's schedule and last runs. It is written when a run starts and again when it ends. */
 import type { Traits } from "../../core/contract/engine.ts";
 import { MAX_MARKER_TTL_MS } from "../../core/contract/markers.ts";
-import type { JobLastRun } from "../job.ts";
 import { earlierRunsAfter, type RecentRuns, type StoredRun } from "./recent-runs.ts";
 import type { Occurrence, Schedule } from "../calendar/schedule.ts";
 import { DAY_MS } from "../calendar/time-zone.ts";
@@ -26,7 +25,7 @@ export interface JobHistory extends RecentRuns {
     readonly id: string;
     readonly startMs: number;
     readonly endMs: number;
-    readonly outcome: JobLastRun["outcome"];
+    readonly outcome: StoredRun["outcome"];
     /** Present if an earlier run of this period had started. */
     readonly wasRetried?: true;
     /** Of those earlier runs, how many failed or crashed. A stored record can lack all of the counts. */
@@ -70,6 +69,10 @@ export function hasSchedule(history: JobHistory | undefined): boolean {
 /** Records whether the manager with these traits, which schedules the job, polls for triggers. */
 export function scheduledBy<History extends JobHistory>(history: History, { triggerPollMs }: Traits): History {
   return { ...history, ignoresTriggers: triggerPollMs === 0 || undefined };
+}
+
+export function hasSucceeded({ outcome, wasMadeUp }: Latest): boolean {
+  return outcome === "succeeded" || wasMadeUp === true;
 }
 
 export function afterStart(
@@ -167,16 +170,16 @@ export function afterEnd(
   { wasStopped, startedBy }: Pick<RunMode, "startedBy"> & { readonly wasStopped: boolean },
 ): JobHistory {
   const { run, lastSuccessMs } = history;
-  const hasSucceeded = end.outcome === "succeeded";
+  const isSuccess = end.outcome === "succeeded";
   const cause = wasStopped ? { wasStopped } : end.outcome === "failed" && { failedAtMs: nowMs };
   let { latest } = history;
   if (latest?.id === run.id) latest = { ...latest, outcome: end.outcome, ...cause };
-  else if (latest !== null && startedBy === "trigger" && hasSucceeded) latest = { ...latest, wasMadeUp: true };
+  else if (latest !== null && startedBy === "trigger" && isSuccess) latest = { ...latest, wasMadeUp: true };
   return {
     ...history,
     run: { ...run, ...end },
     latest,
-    lastSuccessMs: hasSucceeded ? run.startMs + end.durationMs : lastSuccessMs,
+    lastSuccessMs: isSuccess ? run.startMs + end.durationMs : lastSuccessMs,
   };
 }
 

@@ -8,7 +8,9 @@
  * - `holdfast:job:last0:["NAME"]` and `holdfast:job:last1:["NAME"]` are a register that holds the `JobHistory`.
  * - `holdfast:job:["NAME","paused"]` exists while the job is paused.
  * - `holdfast:job:["NAME","resumed"]` has the time of the last resumption in its label.
- * - `holdfast:job:["NAME","trigger"]` has the run key of the last trigger in its label.
+ * - `holdfast:job:["NAME","pauses"]` has the starts and ends of the last pauses in its label, as JSON.
+ * - `holdfast:job:["NAME","trigger"]` has the run key of the last trigger in its label. The trigger is pending until that
+ *   key is claimed.
  *
  * If a name would be too long, the JSON part is replaced by its SHA-256 digest.
  */
@@ -16,7 +18,9 @@ import type { Client } from "../../core/contract/engine.ts";
 import { JOB_RECORD_PREFIX, MAX_MARKER_TTL_MS, type Marker, type Markers } from "../../core/contract/markers.ts";
 import { nameProblem } from "../../core/contract/name.ts";
 import { labelled, packSchedule, unpackSchedule, withLabel } from "../../core/locks/codec.ts";
+import { parseJson } from "../../runtime/json.ts";
 import { hasSchedule, historyTtlMs, type JobHistory } from "./job-history.ts";
+import { packPause, type Pauses, type Span, unpackPause, withSpans } from "./pauses.ts";
 import { fitted } from "./recent-runs.ts";
 import { MarkerRegister, type Versioned } from "./marker-register.ts";
 import { checkWindow, earlyToleranceMs, maxLengthMs, type WindowSchedule } from "../calendar/period.ts";
@@ -32,6 +36,9 @@ const WRITTEN_FOR_TICK = "cron";
 
 /** How long a trigger waits for a replica. The claim of its run lasts longer. */
 export const TRIGGER_TTL_MS: number = DAY_MS;
+
+/** Begins the run key of every trigger. */
+export const TRIGGER_PREFIX = "trigger-";
 
 /** A request for one run outside the schedule. */
 export interface Trigger {
@@ -60,9 +67,20 @@ function minRetentionMs({ lengthMs }: Occurrence): number {
 /**
  * How long a new record outlives its period. 14 periods, up to 90 days, protect recent runs from a mistaken backfill.
  */
-export function retentionMs(occurrence: Occurrence): number {
+function retentionMs(occurrence: Occurrence): number {
   const backfillMs = occurrence.schedule.runKey === undefined ? Math.min(14 * occurrence.lengthMs, 90 * DAY_MS) : 0;
   return Math.max(minRetentionMs(occurrence), backfillMs);
+}
+
+/** The lifetime of a claim that is written at `nowMs`. */
+export function claimTtlMs(occurrence: Occurrence, nowMs: number): number {
+  const remainingMs = (occurrence.period.endMs ?? 0) - nowMs;
+  return Math.min(Math.max(remainingMs, occurrence.lengthMs) + retentionMs(occurrence), MAX_MARKER_TTL_MS);
+}
+
+/** The run whose claim ends a trigger. */
+export function occurrenceOfTrigger({ runKey, sinceMs }: Trigger): Occurrence {
+  return windowOccurrence({ length: TRIGGER_TTL_MS, runKey }, sinceMs);
 }
 
 /** Whether a missing record no longer proves that the period has not run. */
@@ -147,11 +165,15 @@ export class JobRecords {
     return this.#markers.set(this.#name(id, "outcome"), Math.ceil(ttlMs), withLabel(client, outcome));
   }
 
+  deleteOutcome(id: string): Promise<void> {
+    return this.#markers.delete(this.#name(id, "outcome"));
+  }
+
   /** Deletes the claim last. Otherwise a rerun could inherit its outcome, and its trigger would be pending again. */
   async deleteRun(id: string): Promise<void> {
     const trigger = await this.#markers.get(this.#name("trigger"));
     if (trigger !== null && id === `#${labelled(trigger.client).label}`) await this.deleteTrigger();
-    await this.#markers.delete(this.#name(id, "outcome"));
+    await this.deleteOutcome(id);
     await this.#markers.delete(this.#name(id));
   }
 
@@ -170,26 +192,38 @@ export class JobRecords {
     return this.history.write(version, fitted(history), historyTtlMs(history, lengthMs), client, isDraft);
   }
 
+  /** Gives a job without a history its first one. The caller needs no lock, because any other version outranks it. */
+  seedHistory(history: JobHistory, lengthMs: number, client: Client): Promise<void> {
+    return this.history.seed(history, historyTtlMs(history, lengthMs), client);
+  }
+
   /** Null unless the job is paused. */
   readPause(): Promise<Marker | null> {
     return this.#markers.get(this.#name("paused"));
   }
 
-  writePause(client: Client): Promise<void> {
-    return this.#markers.set(this.#name("paused"), MAX_MARKER_TTL_MS, client);
+  /** Reads in the reverse order of `writePauses`, so that a pause that is ending is found in one of its records. */
+  async readPauses(): Promise<Pauses> {
+    const paused = await this.readPause();
+    const current = paused && unpackPause(paused);
+    const resumed = await this.#markers.get(this.#name("resumed"));
+    if (resumed === null) return { current, past: [] };
+    const list = await this.#markers.get(this.#name("pauses"));
+    const listed = list && (parseJson(labelled(list.client).label) as Span[] | undefined);
+    // The previous release records only the end of a pause.
+    return { current, past: withSpans(listed ?? [], [[0, Number(labelled(resumed.client).label)]]) };
   }
 
-  /** Records the time first, so that the ticks of the pause never look missed. */
-  async endPause(nowMs: number, client: Client): Promise<void> {
-    await this.#replace(this.#name("resumed"), MAX_MARKER_TTL_MS, withLabel(client, String(Math.ceil(nowMs))));
-    await this.#markers.delete(this.#name("paused"));
-  }
-
-  /** The time before which a pause excuses all ticks: `Infinity` while it lasts, and 0 if there has been none. */
-  async readExcusedMs(): Promise<number> {
-    if ((await this.readPause()) !== null) return Infinity;
-    const marker = await this.#markers.get(this.#name("resumed"));
-    return marker === null ? 0 : Number(labelled(marker.client).label);
+  /** Writes what differs from `stored`. It records a pause before it ends it, so that its ticks never look missed. */
+  async writePauses(stored: Pauses, { current, past }: Pauses, client: Client): Promise<void> {
+    const [list, last] = [JSON.stringify(past), past.at(-1)];
+    if (last !== undefined && list !== JSON.stringify(stored.past)) {
+      await this.#replace(this.#name("pauses"), MAX_MARKER_TTL_MS, withLabel(client, list));
+      await this.#replace(this.#name("resumed"), MAX_MARKER_TTL_MS, withLabel(client, String(last[1])));
+    }
+    if (current === stored.current) return;
+    if (stored.current !== null) await this.#markers.delete(this.#name("paused"));
+    if (current !== null) await this.#markers.set(this.#name("paused"), MAX_MARKER_TTL_MS, packPause(current));
   }
 
   /** The last trigger, unless it has expired or its run has started. */
@@ -249,7 +283,7 @@ export class JobRecords {
 
   /** The records of single periods remain until they expire. */
   async deleteState(): Promise<void> {
-    const names = [this.#name(), this.#name("paused"), this.#name("resumed"), this.#name("trigger")];
+    const names = [this.#name(), ...["paused", "resumed", "pauses", "trigger"].map((id) => this.#name(id))];
     await Promise.all([this.history.delete(), ...names.map((name) => this.#markers.delete(name))]);
   }
 

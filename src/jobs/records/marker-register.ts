@@ -44,6 +44,15 @@ export class MarkerRegister<T> {
     await this.#markers.set(name, Math.ceil(ttlMs), withLabel(client, label));
   }
 
+  /** Stores a draft with the version 0, unless its marker exists. */
+  async seed(draft: T, ttlMs: number, client: Client): Promise<void> {
+    await this.#markers.set(
+      this.#nameOf(0),
+      Math.ceil(ttlMs),
+      withLabel(client, JSON.stringify({ version: 0, draft })),
+    );
+  }
+
   async delete(): Promise<void> {
     await Promise.all([0, 1].map((slot) => this.#markers.delete(this.#nameOf(slot))));
   }

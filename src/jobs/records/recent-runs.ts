@@ -4,11 +4,13 @@ import type { JobError, JobLastRun } from "../job.ts";
 import { shortened } from "./job-error.ts";
 
 const MAX_RUNS = 10;
+const MISSED = "MissedTickError";
 /** Leaves room for the register's version. */
 const MAX_HISTORY_BYTES = MAX_VALUE_BYTES - 64;
 
 /** The outcome is "unknown" until the run has ended. */
 export interface StoredRun extends Omit<JobLastRun, "error"> {
+  readonly outcome: Exclude<JobLastRun["outcome"], "missed">;
   readonly id: string;
   readonly token: string;
   readonly error?: JobError | undefined;
@@ -22,11 +24,14 @@ export interface StoredRun extends Omit<JobLastRun, "error"> {
 export interface RecentRuns {
   /** Absent before the first run. */
   readonly run?: StoredRun | undefined;
-  /** The runs before `run`, newest first. */
+  /** The runs before `run` and the missed ticks, newest first. */
   readonly earlier?: readonly PackedRun[] | undefined;
 }
 
-/** A stored format. `label` is null if it is the default, "HOST:PID". */
+/**
+ * A stored format. `label` is null if it is the default, "HOST:PID". Missed ticks have the outcome "failed", no duration
+ * and the error `MISSED`, which the previous release can show and keep.
+ */
 export type PackedRun = readonly [
   period: string,
   label: string | null,
@@ -34,7 +39,7 @@ export type PackedRun = readonly [
   pid: number,
   startMs: number,
   durationMs: number | null,
-  outcome: JobLastRun["outcome"],
+  outcome: StoredRun["outcome"],
   exitCode: number | null,
   error: readonly [name: string, message: string] | null,
 ];
@@ -49,6 +54,35 @@ export function earlierRunsAfter(history: RecentRuns | undefined): PackedRun[] {
   return packedRuns(history).slice(0, MAX_RUNS - 1);
 }
 
+/** The keys of a series of missed ticks, and of the tick before it. */
+export interface MissedKeys {
+  readonly previous: string;
+  readonly first: string;
+  readonly last: string;
+  readonly startMs: number;
+}
+
+/** The value of `earlier` with a series of missed ticks, which extends the newest entry if it follows that directly. */
+export function earlierRunsWith(history: RecentRuns, series: MissedKeys, by: JobLastRun["by"]): PackedRun[] {
+  const [newest] = recentRuns(history);
+  const extended = newest?.outcome === "missed" && newest.period.endsWith(series.previous) ? newest : undefined;
+  const first = extended?.period.split("/")[0] ?? series.first;
+  const entry = pack({
+    period: first === series.last ? first : `${first}/${series.last}`,
+    by,
+    startMs: extended?.startMs ?? series.startMs,
+    durationMs: null,
+    outcome: "failed",
+    exitCode: null,
+    error: { name: MISSED, message: describeMissed(first, series.last) },
+  });
+  return [entry, ...(history.earlier ?? []).slice(extended ? 1 : 0)].slice(0, MAX_RUNS - 1);
+}
+
+export function describeMissed(first: string, last: string): string {
+  return first === last ? `period ${first} was missed` : `the ticks from ${first} to ${last} were missed`;
+}
+
 /** Shortens the messages of the earlier runs, and then drops the oldest of those, until the history can be stored. */
 export function fitted<History extends RecentRuns>(history: History): History {
   let earlier = history.earlier ?? [];
@@ -61,12 +95,27 @@ export function fitted<History extends RecentRuns>(history: History): History {
 }
 
 function withShorterMessage(packed: PackedRun, maxLength: number): PackedRun {
-  const { error, ...run } = unpack(packed);
-  return error === null ? packed : pack({ ...run, error: { ...error, message: shortened(error.message, maxLength) } });
+  const [period, label, host, pid, startMs, durationMs, outcome, exitCode, error] = packed;
+  return [
+    period,
+    label,
+    host,
+    pid,
+    startMs,
+    durationMs,
+    outcome,
+    exitCode,
+    error && [error[0], shortened(error[1], maxLength)],
+  ];
 }
 
-function packedRuns(history: RecentRuns | undefined): PackedRun[] {
-  return history?.run === undefined ? [] : [pack(history.run), ...(history.earlier ?? [])];
+function packedRuns(history: RecentRuns | undefined): readonly PackedRun[] {
+  const { run, earlier = [] } = history ?? {};
+  if (run === undefined) return earlier;
+  const position = earlier
+    .map(unpack)
+    .findIndex(({ outcome, startMs }) => outcome !== "missed" || startMs <= run.startMs);
+  return earlier.toSpliced(position === -1 ? earlier.length : position, 0, pack(run));
 }
 
 function pack({
@@ -85,5 +134,14 @@ function pack({
 
 function unpack([period, label, host, pid, startMs, durationMs, outcome, exitCode, error]: PackedRun): JobLastRun {
   const by = { label: label ?? `${host}:${pid}`, host, pid };
-  return { period, by, startMs, durationMs, outcome, exitCode, error: error && { name: error[0], message: error[1] } };
+  const isMissed = durationMs === null && error?.[0] === MISSED;
+  return {
+    period,
+    by,
+    startMs,
+    durationMs,
+    outcome: isMissed ? "missed" : outcome,
+    exitCode,
+    error: error && { name: error[0], message: error[1] },
+  };
 }

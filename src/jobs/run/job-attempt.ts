@@ -5,9 +5,16 @@ import type { JobCallback, JobDone, JobFailed, JobResult, JobRunning, JobWarning
 import type { JobHistory } from "../records/job-history.ts";
 import type { JobState } from "../records/job-records.ts";
 import * as warnings from "../checks/job-warnings.ts";
-import { type DeadRun, findDeadRun, findMissedTicks, missedWarning } from "../checks/lost-work.ts";
+import {
+  type DeadRun,
+  findDeadRun,
+  findMissedTicks,
+  type MissedTicks,
+  missedWarning,
+  unpausedTicks,
+} from "../checks/lost-work.ts";
 import { offTick } from "../checks/off-tick.ts";
-import type { Occurrence } from "../calendar/schedule.ts";
+import { describeSchedule, type Occurrence } from "../calendar/schedule.ts";
 import type { Selection } from "./period-status.ts";
 
 /** What `oncePer`, `scheduleJob` and `holdfast run` each add to an attempt. */
@@ -31,17 +38,26 @@ export interface JobAttempt<T> extends Caller {
 
 /** What `scheduleJob` adds to an attempt. It reports a skipped tick itself, and needs no outcome of a claim. */
 export interface SchedulerRules {
-  readonly startedBy: "tick" | "trigger";
+  /** Absent for a run of the schedule. */
+  readonly trigger?: TriggeredBy;
   /** The tick is not skipped yet if it finds the run of another period. */
   readonly mayWait: boolean;
   /** The scheduler passes the zone that the host had at its start. */
   readonly usesHostZone?: boolean;
   readonly retryDelayMs?: number | undefined;
-  /** The scheduler reports the ticks from this time on. */
-  readonly watchedFromMs?: number;
+  /** When this replica began to follow its schedule, which need not be the recorded one. */
+  readonly watchedFromMs: number;
   /** Repeats under the job's lock the checks whose facts another replica can change. If false, the result is "running". */
   readonly mayRun: (history: JobHistory | undefined) => Promise<boolean>;
   readonly onDeadRun: (run: DeadRun) => void;
+  readonly onMissed: (missed: MissedTicks) => void;
+}
+
+/** The first run of a tick is an attempt at that tick. A rerun is an attempt at the trigger's run key. */
+export interface TriggeredBy {
+  readonly runKey: string;
+  /** The tick of a rerun. With `retryFailed` it may be unclaimed, and only a success claims it. */
+  readonly rerun?: { readonly tick: Occurrence; readonly claimsOnSuccess: boolean };
 }
 
 /** A manual run has a run key or is a backfill. Neither a pause nor the checks of the schedule apply to it. */
@@ -86,19 +102,45 @@ export async function checkUnrun(
   return found.filter((warning) => warning !== undefined);
 }
 
-/** Reports what the start of this run removes from the history. The caller holds the job's lock. */
+/** Reports what the start of this run would hide, and returns the missed ticks. The caller holds the job's lock. */
 export async function reportLostWork(
-  { requests, records, name, occurrence }: Selection,
+  selection: Selection,
+  attempt: JobAttempt<unknown>,
+  history: JobHistory,
+): Promise<MissedTicks[]> {
+  const { scheduler, warn } = attempt;
+  const missed = await missedBefore(selection, scheduler, history);
+  for (const series of missed) {
+    if (scheduler === undefined) warn(missedWarning(selection.name, series));
+    else scheduler.onMissed(series);
+  }
+  reportDeadRun(selection, attempt, history);
+  return missed;
+}
+
+async function missedBefore(
+  { requests, records, occurrence: { schedule, period } }: Selection,
+  scheduler: SchedulerRules | undefined,
+  history: JobHistory,
+): Promise<MissedTicks[]> {
+  // The ticks of another scheduler are known only from what its calls claim.
+  if (period.startMs === null || (scheduler === undefined && history.scheduledMs === undefined)) return [];
+  const untilMs = Math.min(period.startMs, requests.clock.wallMs());
+  if (scheduler === undefined || describeSchedule(schedule) === describeSchedule(history.schedule)) {
+    return await findMissedTicks(records, history, untilMs);
+  }
+  // During a deploy, the recorded schedule can be that of replicas that have since stopped.
+  const { watchedFromMs } = scheduler;
+  const ownFromMs = Math.max(watchedFromMs, (history.latest?.startMs ?? 0) + 1, history.reportedMs ?? 0);
+  const recorded = await findMissedTicks(records, history, Math.min(untilMs, watchedFromMs));
+  return [...recorded, ...(await unpausedTicks(records, schedule, ownFromMs, untilMs))];
+}
+
+function reportDeadRun(
+  { name, occurrence: { id } }: Selection,
   { scheduler, warn }: JobAttempt<unknown>,
   history: JobHistory,
-): Promise<void> {
-  const { id, period } = occurrence;
-  // The ticks of another scheduler are known only from what its calls claim.
-  if (period.startMs !== null && (scheduler !== undefined || history.scheduledMs !== undefined)) {
-    const untilMs = Math.min(period.startMs, scheduler?.watchedFromMs ?? requests.clock.wallMs());
-    const missed = await findMissedTicks(records, history, untilMs);
-    warn(missed && missedWarning(name, missed));
-  }
+): void {
   const deadRun = findDeadRun(name, history);
   // A run that claims first and has left its period unclaimed never began its work.
   if (deadRun === undefined || (history.run?.id === id && !history.run.claimsOnSuccess)) return;

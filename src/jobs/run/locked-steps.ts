@@ -16,7 +16,8 @@ import { JobRecords, mayHaveExpired } from "../records/job-records.ts";
 import { checkSchedule, isManual, type JobAttempt, reportLostWork } from "./job-attempt.ts";
 import { attributed, type Selection } from "./period-status.ts";
 import { retryStep, type StepLimits } from "./step-retries.ts";
-import { keepHistory, type LockedRun, RunRecorder } from "./run-recorder.ts";
+import { keepHistory, RunRecorder } from "./run-recorder.ts";
+import type { LockedRun } from "./locked-run.ts";
 import type { RunState } from "./run-state.ts";
 
 /** The result of a call that has no period to run. */
@@ -39,7 +40,7 @@ export async function runUnderLock<T>(
   lock: HeldLock,
   requestedAtMs: number,
 ): Promise<JobResult<Awaited<T>>> {
-  const { attempt, state } = call;
+  const { state } = call;
   const run = lockedRun(call, lock, requestedAtMs);
   state.enter("preparing");
   const recorder = await prepareInTime(call, run);
@@ -50,7 +51,7 @@ export async function runUnderLock<T>(
   const ending = await recorder.watchingForShutdown(async () => {
     // A run that has lost its lock by now must leave the period to another.
     await checkHeld(run);
-    if (!attempt.retryFailed) await claimFirst(call, run, recorder);
+    if (recorder.claims.precedeCallback) await claimFirst(call, run, recorder);
     return await callCallback(call, run);
   });
   const finished = finish(call, run, recorder, ending);
@@ -93,10 +94,10 @@ async function prepareInTime<T>(
 /** The steps that leave the period due if they fail. */
 async function prepare<T>(run: LockedRun, limits: StepLimits, attempt: JobAttempt<T>): Promise<NotRun | RunRecorder> {
   const { requests, records, name, occurrence } = run;
-  const { backfill, retryFailed, scheduler, warn } = attempt;
+  const { backfill, scheduler, warn } = attempt;
   const { clock } = requests;
   const readPause = async (): Promise<Marker | null> =>
-    isManual(occurrence, attempt) ? null : await records.readPause();
+    isManual(occurrence, attempt) || scheduler?.trigger ? null : await records.readPause();
   const [state, pause] = await retryStep(limits, () => Promise.all([records.readState(), readPause()]));
   const record = await retryStep(limits, () => records.findRun(occurrence, state));
   if (record !== null) return { status: "done", ...attributed(occurrence, record.marker) };
@@ -114,19 +115,19 @@ async function prepare<T>(run: LockedRun, limits: StepLimits, attempt: JobAttemp
     const holder = { client: run.client, sinceMs: run.requestedAtMs };
     return { status: "running", ...attributed(occurrence, holder), skipped: false };
   }
-  if (history !== undefined) await retryStep(limits, () => reportLostWork(run, attempt, history));
+  const missed = history === undefined ? [] : await retryStep(limits, () => reportLostWork(run, attempt, history));
   if (!backfill) warn(await checkSchedule(run, attempt, state, false));
   warn(warnings.excessiveDelay(name, occurrence));
   warn(warnings.aheadOfTime(name, occurrence, clock.wallMs()));
-  const { startedBy, retryDelayMs } = scheduler ?? {};
-  const recorder = new RunRecorder(run, state, { startedBy, retryDelayMs, claimsOnSuccess: retryFailed || undefined });
+  const recorder = new RunRecorder(run, state, attempt, missed);
   await recorder.recordStart(limits);
+  await recorder.claims.includeTrigger(limits);
   return recorder;
 }
 
 async function claimFirst<T>({ state }: JobCall<T>, run: LockedRun, recorder: RunRecorder): Promise<void> {
   state.enter("claiming");
-  await recorder.claim();
+  await recorder.claims.writeAtStart();
   // The store must confirm the lock after the write: only then has every later holder seen the claim.
   await retryStep(run.limits, () => run.lock.renew());
   await checkHeld(run);
@@ -169,11 +170,11 @@ async function finish<T>(
   // A callback that returns after its signal aborted may have stopped early, so that is not a success.
   const abort = lock.signal.reason as LockLostError | undefined;
   const isInterrupted = abort !== undefined && abort.reason !== "handed-over";
-  if (retryFailed && !isInterrupted) {
+  if (!isInterrupted) {
     // A caller that had its result might close the manager before this write, and the job would run again.
-    await recorder.claim();
+    await recorder.claims.writeAtSuccess();
     // A rejection would promise a retry.
-    state.enter("settled");
+    if (retryFailed) state.enter("settled");
   }
   const result = { status: "ran", period: occurrence.period, value: ending.value } as const;
   const isRejected = retryFailed && isInterrupted;

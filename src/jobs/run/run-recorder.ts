@@ -1,13 +1,9 @@
 /** What a run writes while it holds the job's lock: its start, the claim of its period, and its end. */
 import { ClosedError, LockLostError } from "../../runtime/errors.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
-import type { Client } from "../../core/contract/engine.ts";
-import { MAX_MARKER_TTL_MS } from "../../core/contract/markers.ts";
 import { labelled } from "../../core/locks/codec.ts";
-import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
-import { closedInstead, type Hold } from "../../core/locks/holds/hold.ts";
+import { closedInstead } from "../../core/locks/holds/hold.ts";
 import { tokenTimeMs, wrongClock } from "../checks/clock-check.ts";
-import type { JobWarning } from "../job.ts";
 import { registerJob } from "../records/job-directory.ts";
 import { errorOf } from "../records/job-error.ts";
 import {
@@ -18,29 +14,21 @@ import {
   type RunMode,
   scheduledBy,
 } from "../records/job-history.ts";
-import { type JobState, retentionMs, type RunOutcome } from "../records/job-records.ts";
+import type { JobState } from "../records/job-records.ts";
+import { type MissedTicks, withMissedTicks } from "../checks/lost-work.ts";
 import * as warnings from "../checks/job-warnings.ts";
 import type { StoredRun } from "../records/recent-runs.ts";
 import { retryStep, type StepLimits } from "./step-retries.ts";
-import type { Selection } from "./period-status.ts";
+import type { JobAttempt } from "./job-attempt.ts";
+import type { LockedRun } from "./locked-run.ts";
+import { RunClaims } from "./run-claims.ts";
 import { DAY_MS } from "../calendar/time-zone.ts";
 
 /** Losses that this process causes. They do not let another run overlap a callback that has ended. */
 const OWN_ENDINGS = new Set(["closing", "closed", "max-hold"]);
 
-/** A run that holds the job's lock. */
-export interface LockedRun extends Selection {
-  readonly lock: HeldLock;
-  readonly hold: Hold;
-  readonly client: Client;
-  /** This host's time before it requested the lock. */
-  readonly requestedAtMs: number;
-  /** Retries for as long as the lock can last. A timer ends the caller's wait, whatever this says. */
-  readonly limits: StepLimits;
-  readonly warn: (warning: JobWarning | undefined) => void;
-}
-
 export class RunRecorder {
+  readonly claims: RunClaims;
   readonly #run: LockedRun;
   /** As it was before this run. */
   readonly #state: JobState;
@@ -48,22 +36,31 @@ export class RunRecorder {
   readonly #startedBy: RunMode["startedBy"];
   /** The version of the history that this run wrote last. */
   #version: number;
-  /** When the claim that this run wrote, if any, expires. Monotonic. */
-  #claimExpiresAtMs = -Infinity;
   /** Present once a shutdown has aborted the run. Never rejects. */
   #stopRecord: Promise<void> | undefined;
 
-  constructor(run: LockedRun, state: JobState, mode: RunMode) {
+  /** `missed` are the ticks before this run that the history does not list yet. */
+  constructor(run: LockedRun, state: JobState, attempt: JobAttempt<unknown>, missed: readonly MissedTicks[]) {
+    const { scheduler, retryFailed } = attempt;
+    const startedBy = scheduler && (scheduler.trigger ? "trigger" : "tick");
+    const mode = {
+      startedBy,
+      retryDelayMs: scheduler?.retryDelayMs,
+      claimsOnSuccess: retryFailed || undefined,
+    } as const;
     const { requests, name, occurrence, lock, client } = run;
     const { label, host, pid } = labelled(client);
     const start = { by: { label, host, pid }, token: String(lock.token), startMs: requests.clock.wallMs() };
-    let history = afterStart(state.history?.value, name, occurrence, start, mode);
+    const period = { ...occurrence.period, key: scheduler?.trigger?.runKey ?? occurrence.period.key };
+    const previous = state.history === null ? undefined : withMissedTicks(state.history.value, missed, client);
+    let history = afterStart(previous, name, { ...occurrence, period }, start, mode);
     // A flush deletes what the start of the schedule has recorded, and so does a run of the previous release.
     if (mode.startedBy === "tick") history = scheduledBy(history, requests.engine.traits);
     // A run key must not replace a schedule that is known only from a client without a history, either.
     if (history.schedule.runKey !== undefined && state.schedule !== null && state.schedule.runKey === undefined) {
       history = { ...history, schedule: state.schedule };
     }
+    this.claims = new RunClaims(run, state, attempt);
     this.#run = run;
     this.#state = state;
     this.#history = history;
@@ -86,19 +83,6 @@ export class RunRecorder {
       if (isRetryable(error) || lock.signal.aborted) throw error;
       warn(warnings.notRecorded(name, "the start of the run", error));
     }
-  }
-
-  /** Writes the record that keeps the period from running again. */
-  async claim(): Promise<void> {
-    const { requests, records, occurrence, client, limits } = this.#run;
-    const remainingMs = (occurrence.period.endMs ?? 0) - requests.clock.wallMs();
-    const ttlMs = Math.min(Math.max(remainingMs, occurrence.lengthMs) + retentionMs(occurrence), MAX_MARKER_TTL_MS);
-    this.#claimExpiresAtMs = requests.clock.monotonicMs() + ttlMs;
-    await retryStep(limits, () => records.writeRun(occurrence.id, ttlMs, client));
-    if (occurrence.schedule.cron === undefined) return;
-    // Separate steps, so that a retry does not take the record of its own failed write for a claim.
-    const window = await retryStep(limits, () => records.unclaimedWindow(this.#state, occurrence));
-    if (window !== undefined) await retryStep(limits, () => records.claimWindow(window, client));
   }
 
   /**
@@ -137,9 +121,10 @@ export class RunRecorder {
     try {
       if (lock.isHeld()) {
         await this.#confirmLock();
+        await this.claims.restore();
         // A shutdown that began after the callback had ended does not change its outcome.
         const isUninterrupted = isSettled || !lock.signal.aborted;
-        if (end.outcome !== "unknown" && isUninterrupted) await this.#recordOutcome(end.outcome);
+        if (end.outcome !== "unknown" && isUninterrupted && lock.isHeld()) await this.claims.writeOutcome(end.outcome);
       } else if (hold.loss === undefined || hold.loss.reason === "handed-over") {
         // The callback gave up the lock, so another run may have started.
         if ((await records.history.read())?.version !== this.#version) return;
@@ -172,6 +157,7 @@ export class RunRecorder {
     const history = afterEnd(this.#history, end, nowMs, { wasStopped: true });
     try {
       await this.#writeHistory(limits, history);
+      await this.claims.restore();
     } catch (error) {
       warn(warnings.notRecorded(name, "the shutdown during the run", error));
     }
@@ -194,14 +180,6 @@ export class RunRecorder {
     const version = this.#version + 1;
     await retryStep(limits, () => records.writeHistory(version, history, occurrence.lengthMs, client));
     this.#version = version;
-  }
-
-  /** Makes one attempt, because only status reports depend on it. The outcome expires with the claim. */
-  async #recordOutcome(outcome: RunOutcome): Promise<void> {
-    const { requests, records, occurrence, lock, client } = this.#run;
-    if (!lock.isHeld()) return;
-    const ttlMs = this.#claimExpiresAtMs - requests.clock.monotonicMs();
-    if (ttlMs > 0) await records.writeOutcome(occurrence.id, outcome, ttlMs, client).catch(() => {});
   }
 }
 

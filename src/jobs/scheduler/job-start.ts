@@ -7,59 +7,59 @@ import { bookkeepingRequest } from "../records/bookkeeping-request.ts";
 import type { Tick } from "../calendar/cron.ts";
 import type { JobWarning } from "../job.ts";
 import { registerJob } from "../records/job-directory.ts";
-import { isCrashLoop, type JobHistory, scheduledBy } from "../records/job-history.ts";
+import { hasSucceeded, isCrashLoop, type JobHistory, scheduledBy } from "../records/job-history.ts";
+import { resumedMs } from "../records/pauses.ts";
+import { HOUR_MS } from "../calendar/time-zone.ts";
 import { notRecorded, warning } from "../checks/job-warnings.ts";
 import {
   type DeadRun,
   EXACT,
   findDeadRun,
   findMissedTicks,
+  knownTicks,
   type MissedTicks,
   missedWarning,
   ticksBetween,
+  withMissedTicks,
 } from "../checks/lost-work.ts";
 import { checkHostZone, ZoneConflictError } from "../checks/recorded-zone.ts";
-import { describeSchedule, occurrenceAt } from "../calendar/schedule.ts";
+import { describeSchedule, occurrenceAt, type Schedule } from "../calendar/schedule.ts";
 import { inTurn } from "./lanes.ts";
 import { maxPollMsOf, type Next, poll } from "./polling.ts";
-import { reportDeadRun, type ScheduledJob } from "./scheduled-job.ts";
+import { reportDeadRun, reportMissed, type ScheduledJob } from "./scheduled-job.ts";
+import { whyNotCatchUp } from "./tick-gate.ts";
 
-/** A host whose clock is ahead writes its claim this much before the tick, without a warning about its clock. */
-const MAX_SKEW_MS = 10_000;
+/** A rollback or a job that is switched on again can find a tick that is days old, and that may have run elsewhere. */
+const DEFAULT_CATCH_UP_MS = HOUR_MS;
 
-export const MAY_HAVE_RUN = "the store may have lost the record of its run";
-
-interface Plan {
+interface Decision {
   readonly catchesUp: boolean;
+  readonly missed: readonly MissedTicks[];
+  /** Why the latest tick, which ends `missed`, is not caught up. */
+  readonly reason?: string;
+  readonly warning?: JobWarning;
+}
+
+interface Plan extends Decision {
   /** Another replica may be about to run a tick that looks missed. */
   readonly isPremature: boolean;
   readonly deadRun: DeadRun | undefined;
-  readonly warning: JobWarning | undefined;
+  readonly changeWarning: JobWarning | undefined;
   /** Present if the history has to change. */
   readonly update: { readonly version: number; readonly history: JobHistory } | undefined;
-}
-
-/** Whether the store may have lost a claim of `tick`, so that its absence proves nothing. */
-export async function mayHaveLostClaim(job: ScheduledJob, tick: Tick, history: JobHistory): Promise<boolean> {
-  const { requests, records, schedule } = job;
-  const { id } = await occurrenceAt(schedule, tick.startMs);
-  const intactMs = await requests.engine.intactMs(records.claimName(id));
-  const sinceMs = Math.max(tick.startMs - MAX_SKEW_MS, history.scheduledMs ?? 0);
-  return intactMs === undefined || intactMs < requests.clock.wallMs() - sinceMs;
 }
 
 export class JobStart {
   readonly #job: ScheduledJob;
   /** The latest tick at the start. */
   readonly #tick: Tick;
-  /** The replica's own timer has the ticks from this time on. */
-  readonly #untilMs: number;
   #catchesUp = false;
+  /** An outage or the job's lock has held up this replica, and so any other that is waiting to run the tick. */
+  #wasDelayed = false;
 
   constructor(job: ScheduledJob, tick: Tick) {
     this.#job = job;
     this.#tick = tick;
-    this.#untilMs = job.watchedFromMs;
   }
 
   /** Resolves to whether the tick is to be caught up. Rejects only with `ZoneConflictError`. */
@@ -69,7 +69,10 @@ export class JobStart {
       unlessAborted(
         inTurn(requests, () => this.#step()),
         stop,
-      );
+      ).catch((error: unknown) => {
+        this.#wasDelayed = true;
+        throw error;
+      });
     const fail = (error: unknown): void => {
       if (error instanceof ZoneConflictError) throw error;
       warn(notRecorded(name, "the schedule", error));
@@ -85,6 +88,10 @@ export class JobStart {
     if (plan.isPremature) return "poll";
     if (plan.update === undefined) return this.#carryOut(plan);
     if ((await requests.reads.holders(storedName)).length === 0) {
+      if (plan.reason !== undefined && this.#wasDelayed) {
+        this.#wasDelayed = false;
+        return { pauseMs: 2 * maxPollMsOf(this.#tick) };
+      }
       const request = { ...bookkeepingRequest(requests, storedName, 0), ifAvailable: true, signal: stop };
       return await requests.scoped(request, async (lock) => {
         if (lock === null) return "poll";
@@ -93,15 +100,19 @@ export class JobStart {
         return await this.#carryOut(current);
       });
     }
+    this.#wasDelayed = true;
     // From the next tick on, a run records and reports the same.
     return requests.clock.wallMs() < this.#tick.endMs ? "poll" : "end";
   }
 
   /** Reports first, because nothing repeats a report that the history counts as made. */
-  async #carryOut({ catchesUp, deadRun, warning, update }: Plan): Promise<Next> {
-    const { requests, records, storedName, warn } = this.#job;
+  async #carryOut({ catchesUp, missed, reason, deadRun, warning, changeWarning, update }: Plan): Promise<Next> {
+    const { requests, records, name, storedName, warn } = this.#job;
     if (deadRun !== undefined) reportDeadRun(this.#job, deadRun);
-    if (warning !== undefined) warn(warning);
+    for (const series of missed) {
+      reportMissed(this.#job, series, missedWarning(name, series, series === missed.at(-1) ? reason : undefined));
+    }
+    for (const each of [warning, changeWarning]) if (each !== undefined) warn(each);
     if (update !== undefined) {
       await records.writeHistory(
         update.version,
@@ -120,62 +131,89 @@ export class JobStart {
     const state = await records.readState();
     const nowMs = requests.clock.wallMs();
     if (usesHostZone) await checkHostZone(name, schedule, state.schedule, nowMs);
+    this.#job.memory.isAccepted = true;
     const stored: JobHistory = state.history?.value ?? {
       name: storedName,
       schedule,
       latest: null,
       lastSuccessMs: null,
     };
-    const missed = await findMissedTicks(records, stored, this.#untilMs);
-    const isPremature = missed !== undefined && nowMs - missed.last.startMs < maxPollMsOf(missed.last);
-    const { catchesUp, reported, warning } = await this.#decide(stored, missed, nowMs);
+    const owed = await findMissedTicks(records, stored, this.#job.watchedFromMs);
+    const decision = await this.#decide(stored, owed, nowMs);
+    const { catchesUp } = decision;
+    const last = owed.at(-1)?.last;
+    const isPremature = !catchesUp && last !== undefined && nowMs - last.startMs < maxPollMsOf(last);
     const deadRun = findDeadRun(name, stored);
 
     const firstMs =
       catchesUp && stored.latest?.startMs !== this.#tick.startMs ? this.#tick.startMs : Math.floor(nowMs) + 1;
     const isSame = describeSchedule(stored.schedule) === describeSchedule(schedule);
+    const listed = withMissedTicks(stored, decision.missed, requests.client);
     const history: JobHistory = {
-      ...scheduledBy(stored, requests.engine.traits),
+      ...scheduledBy(listed, requests.engine.traits),
       schedule,
       scheduledMs: isSame ? (stored.scheduledMs ?? stored.latest?.startMs ?? firstMs) : firstMs,
-      ...(reported && { reportedMs: Math.min(reported.last.startMs + 1, firstMs) }),
+      ...(listed !== stored && { reportedMs: Math.min(Number(listed.reportedMs), firstMs) }),
       ...(deadRun && stored.run && { run: { ...stored.run, wasReported: true } }),
     };
     const isCurrent = JSON.stringify(history) === JSON.stringify(stored);
     const update = isCurrent ? undefined : { version: (state.history?.version ?? 0) + 1, history };
-    return { catchesUp, isPremature: isPremature && !catchesUp, deadRun, warning, update };
+    const changeWarning = isSame ? undefined : await movedTick(name, stored.schedule, schedule, nowMs);
+    return { ...decision, isPremature, deadRun, changeWarning, update };
   }
 
-  async #decide(
-    history: JobHistory,
-    missed: MissedTicks | undefined,
-    nowMs: number,
-  ): Promise<Pick<Plan, "catchesUp" | "warning"> & { readonly reported?: MissedTicks | undefined }> {
+  async #decide(history: JobHistory, missed: readonly MissedTicks[], nowMs: number): Promise<Decision> {
     const { name, options, catchUpMs, schedule } = this.#job;
     const tick = this.#tick;
-    const isRecent = catchUpMs > 0 && this.#untilMs - tick.startMs <= catchUpMs + 1;
-    const report = (reported: MissedTicks | undefined, reason?: string) => ({
-      reported,
-      warning: reported && missedWarning(name, reported, reason),
-    });
-    if (nowMs >= tick.endMs) return { catchesUp: false, ...report(missed) };
+    if (nowMs >= tick.endMs) return { catchesUp: false, missed };
 
-    if (missed !== undefined && includes(missed, tick)) {
-      if (!isRecent) return { catchesUp: false, ...report(missed, "it is older than catchUpMs") };
-      if (!options.retryFailed && (await mayHaveLostClaim(this.#job, tick, history))) {
-        return { catchesUp: false, ...report(missed, MAY_HAVE_RUN) };
-      }
-      return { catchesUp: true, ...report(without(missed, tick)) };
+    if (missed.some((series) => includes(series, tick))) {
+      const reason = await this.#whyNotCatchUp(history);
+      if (reason !== undefined) return { catchesUp: false, missed, reason };
+      return { catchesUp: true, missed: missed.flatMap((series) => without(series, tick) ?? []) };
     }
 
     const { latest } = history;
-    const isUnfinished =
-      latest?.id === (await occurrenceAt(schedule, tick.startMs)).id && latest.outcome !== "succeeded";
-    if (!options.retryFailed || !isRecent || !isUnfinished) return { catchesUp: false, ...report(missed) };
-    if (missed !== undefined || !isCrashLoop(history, tick)) return { catchesUp: true, ...report(missed) };
+    const isUnfinished = latest?.id === (await occurrenceAt(schedule, tick.startMs)).id && !hasSucceeded(latest);
+    if (!options.retryFailed || !isUnfinished || !this.#isWithin(catchUpMs ?? Infinity))
+      return { catchesUp: false, missed };
+    if (missed.length > 0 || !isCrashLoop(history, tick)) return { catchesUp: true, missed };
     const text = `period ${tick.key} is not caught up, because crashes or shutdowns keep interrupting it`;
-    return { catchesUp: false, warning: warning("skipped", name, text) };
+    return { catchesUp: false, missed, warning: warning("skipped", name, text) };
   }
+
+  /** For a latest tick that never started. */
+  async #whyNotCatchUp(history: JobHistory): Promise<string | undefined> {
+    const { records, catchUpMs = DEFAULT_CATCH_UP_MS } = this.#job;
+    const doubt = await whyNotCatchUp(this.#job, this.#tick, history);
+    if (doubt !== undefined) return doubt;
+    if (!this.#isWithin(catchUpMs)) return "it is older than catchUpMs";
+    return resumedMs(await records.readPauses()) > this.#tick.startMs ? "the job has been paused since" : undefined;
+  }
+
+  #isWithin(limitMs: number): boolean {
+    return limitMs > 0 && this.#job.watchedFromMs - this.#tick.startMs <= limitMs + 1;
+  }
+}
+
+/** A move to an earlier hour or day skips a period, and a move to a later one can repeat it. */
+async function movedTick(
+  name: string,
+  recorded: Schedule,
+  own: Schedule,
+  nowMs: number,
+): Promise<JobWarning | undefined> {
+  const [before, after] = [await knownTicks(recorded), await knownTicks(own)].map(
+    (ticks) => ticks && ticks(ticks(nowMs, EXACT).endMs, EXACT),
+  );
+  if (before === undefined || after === undefined || before.startMs === after.startMs) return undefined;
+  const change = `the schedule has changed from ${describeSchedule(recorded)} to ${describeSchedule(own)}`;
+  const advice = "If that skips work, use 'holdfast trigger' or triggerJob.";
+  return warning(
+    "schedule",
+    name,
+    `${change}, which moves the next tick from ${before.key} to ${after.key}. ${advice}`,
+  );
 }
 
 function includes({ ticks, first }: MissedTicks, { startMs }: Tick): boolean {

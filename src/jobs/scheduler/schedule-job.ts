@@ -1,6 +1,6 @@
 /** `scheduleJob`: checks its arguments, and starts a `TickRun` at each tick. */
 import { nextTick } from "../../runtime/clock.ts";
-import { ConfigError } from "../../runtime/errors.ts";
+import { ConfigError, MissedTickError } from "../../runtime/errors.ts";
 import { noJobsError } from "../run/manager-methods.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
 import { checkName, checkObject, describe } from "../../core/locks/options.ts";
@@ -9,24 +9,26 @@ import { markersOf } from "../records/hold-markers.ts";
 import type { CronJobOptions, JobCallback, JobOptions, JobWarning, ScheduledJobs, ScheduleJobOptions } from "../job.ts";
 import { findJob } from "../wrappers.ts";
 import { JobRecords } from "../records/job-records.ts";
-import { describePeriod, failed } from "../checks/job-warnings.ts";
+import { describePeriod, failed, JOB_WARNINGS } from "../checks/job-warnings.ts";
 import { EXACT } from "../checks/lost-work.ts";
 import { type JobPeriod, readLength } from "../calendar/period.ts";
 import { usesHostZone } from "../checks/recorded-zone.ts";
 import { checkSchedule, checkUnambiguous, IS_INTERVAL, ticksOf } from "../calendar/schedule.ts";
 import { checkJobRequest, processWarnings, RUN_OPTIONS } from "../run/scheduled-jobs.ts";
+import { JobMemory } from "./job-memory.ts";
+import type { JobSettings } from "./job-settings.ts";
 import { JobStart } from "./job-start.ts";
 import { asOnlySchedule } from "./live-schedules.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 import { TickRun } from "./tick-run.ts";
 import { ticksAfter } from "./tick-timer.ts";
 import { watchTriggers } from "./trigger-watch.ts";
-import { runTrigger } from "./triggered-run.ts";
+import { TriggeredRun } from "./triggered-run.ts";
 
 /**
  * Runs `callback` at each tick of `cron` or `every`, on one of the replicas that make this call. It first catches up the
- * latest tick if that was missed. An unavailable store is retried until the next tick. A failed or skipped run is reported to `onError` or as a warning, and the schedule
- * continues. It keeps the process alive.
+ * latest tick if that was missed within the last hour. An unavailable store is retried until the next tick. A failed run
+ * or a missed tick is reported to `onError` or as a warning, and the schedule continues. It keeps the process alive.
  * @param locks A lock manager, or a wrapper that forwards `oncePer` and `jobStatus`.
  * @returns Resolves when `signal` aborts or the manager begins to shut down, after a run in progress has ended.
  * @throws `ConfigError` or `TypeError` for an invalid argument; `ConfigError` if the manager already has a schedule with
@@ -50,7 +52,7 @@ export async function scheduleJob(
   callback: JobCallback<unknown>,
 ): Promise<void> {
   checkArguments(name, options, callback);
-  const { catchUpMs = Infinity, retryDelayMs, onError: _, every, ...others } = options;
+  const { catchUpMs, retryDelayMs, onError: _, every, ...others } = options;
   const interval = every === undefined ? {} : { period: every, [IS_INTERVAL]: true };
   const jobOptions = { ...others, ...interval } as JobOptions | CronJobOptions;
   const { requests, storedName } = await findJob(locks, name);
@@ -70,7 +72,7 @@ export async function scheduleJob(
   const shutdown = AbortSignal.any([lifecycle.stopping]);
   const refusal = new AbortController();
   const stop = AbortSignal.any([refusal.signal, lifecycle.stopping, ...(options.signal ? [options.signal] : [])]);
-  const job: ScheduledJob = {
+  const settings: JobSettings = {
     locks,
     requests,
     name,
@@ -88,6 +90,7 @@ export async function scheduleJob(
     watchedFromMs: Math.floor(startMs) + 1,
     ...reporters(name, options, requests),
   };
+  const job: ScheduledJob = { ...settings, memory: new JobMemory(settings) };
   // The runs outlive any lock under which the schedule was started.
   const run = (): Promise<void> => nesting.outside(() => runSchedule(job, ticks(startMs, EXACT), refusal));
   await keeper.during(asOnlySchedule(job, run));
@@ -103,7 +106,7 @@ async function runSchedule(job: ScheduledJob, latest: Tick, refusal: AbortContro
   };
   let runKey: string | undefined;
   const unwatch = watchTriggers(job, (trigger) => {
-    if (trigger.runKey !== runKey) track(runTrigger(job, trigger));
+    if (trigger.runKey !== runKey) track(new TriggeredRun(job, trigger).run());
     runKey = trigger.runKey;
   });
   track(start(job, latest).catch((error: unknown) => refusal.abort(error)));
@@ -115,9 +118,7 @@ async function runSchedule(job: ScheduledJob, latest: Tick, refusal: AbortContro
 }
 
 async function start(job: ScheduledJob, latest: Tick): Promise<void> {
-  if (!(await new JobStart(job, latest).run())) return;
-  job.watchedFromMs = latest.startMs;
-  await new TickRun(job, latest, true).run();
+  if (await new JobStart(job, latest).run()) await new TickRun(job, latest, true).run();
 }
 
 /** Node emits a process warning in the next tick. */
@@ -182,8 +183,9 @@ function reporters(
   };
   const warn = (warning: JobWarning): void => notify("onWarning", () => (onWarning ?? warnProcess)(warning));
   const fail = (error: unknown, period: JobPeriod): void => {
-    if (onError === undefined) warn(failed(name, describePeriod(period), error));
-    else notify("onError", () => onError(error, period));
+    if (onError !== undefined) notify("onError", () => onError(error, period));
+    else if (error instanceof MissedTickError) warn({ code: JOB_WARNINGS.skipped, message: error.message });
+    else warn(failed(name, describePeriod(period), error));
   };
   return { warn, fail };
 }

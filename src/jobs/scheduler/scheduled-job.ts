@@ -1,34 +1,15 @@
 /** One call of `scheduleJob`, as its start, its ticks and its triggers share it. */
-import type { Requests } from "../../core/locks/manager/requests.ts";
-import type { Ticks } from "../calendar/cron.ts";
-import type { CronJobOptions, JobCallback, JobOptions, JobWarning, ScheduledJobs } from "../job.ts";
-import type { JobRecords } from "../records/job-records.ts";
-import type { DeadRun } from "../checks/lost-work.ts";
-import type { JobPeriod } from "../calendar/period.ts";
-import type { Schedule } from "../calendar/schedule.ts";
+import { MissedTickError } from "../../runtime/errors.ts";
+import { type DeadRun, type MissedTicks, missedWarning } from "../checks/lost-work.ts";
+import type { JobWarning } from "../job.ts";
+import type { SchedulerRules } from "../run/job-attempt.ts";
+import type { JobMemory } from "./job-memory.ts";
+import type { JobSettings } from "./job-settings.ts";
 
-export interface ScheduledJob {
-  readonly locks: ScheduledJobs;
-  readonly requests: Requests;
-  readonly name: string;
-  /** The name in the store, to which a wrapper may have added a prefix. */
-  readonly storedName: string;
-  readonly records: JobRecords;
-  readonly schedule: Schedule;
-  readonly usesHostZone: boolean;
-  readonly ticks: Ticks;
-  readonly options: JobOptions | CronJobOptions;
-  readonly catchUpMs: number;
-  readonly retryDelayMs: number | undefined;
-  readonly callback: JobCallback<unknown>;
-  /** Aborts when the manager begins to shut down. */
-  readonly shutdown: AbortSignal;
-  /** Aborts with `shutdown`, and with the caller's signal. */
-  readonly stop: AbortSignal;
-  readonly warn: (warning: JobWarning) => void;
-  readonly fail: (error: unknown, period: JobPeriod) => void;
-  /** This replica reports each tick from this time on when it comes, so its runs look only for earlier ones. */
-  watchedFromMs: number;
+export interface ScheduledJob extends JobSettings {
+  readonly memory: JobMemory;
+  /** The last consecutive ticks of which this replica has reported that they did not run. */
+  lastReported?: { readonly startMs: number; readonly endMs: number };
   /** The last tick that was skipped here, and when the run that blocked it was granted the lock. */
   lastSkipped?: { readonly endMs: number; readonly blockedSinceMs: number | undefined };
   /** The token of the last run that this replica made or has reported. */
@@ -38,4 +19,32 @@ export interface ScheduledJob {
 export function reportDeadRun(job: ScheduledJob, { token, error, period }: DeadRun): void {
   if (token !== job.knownToken) job.fail(error, period);
   job.knownToken = token;
+}
+
+/** A replica reports a tick when it gives up on it, and need not do so again when it enters the tick in the history. */
+export function reportMissed(
+  job: ScheduledJob,
+  missed: MissedTicks,
+  { message }: JobWarning = missedWarning(job.name, missed),
+): void {
+  const { first, last } = missed;
+  const { startMs = Infinity, endMs = -Infinity } = job.lastReported ?? {};
+  if (first.startMs >= startMs && last.endMs <= endMs) return;
+  noteReported(job, first.startMs, last.endMs);
+  job.fail(new MissedTickError(message, first.key, last.key), first);
+}
+
+export function noteReported(job: ScheduledJob, startMs: number, endMs: number): void {
+  const { lastReported } = job;
+  job.lastReported = { startMs: lastReported?.endMs === startMs ? lastReported.startMs : startMs, endMs };
+}
+
+/** The rules that the attempts of ticks and of triggers have in common. */
+export function commonRules(job: ScheduledJob): Omit<SchedulerRules, "mayWait" | "mayRun"> {
+  return {
+    usesHostZone: job.usesHostZone,
+    watchedFromMs: job.watchedFromMs,
+    onDeadRun: (deadRun) => reportDeadRun(job, deadRun),
+    onMissed: (missed) => reportMissed(job, missed),
+  };
 }

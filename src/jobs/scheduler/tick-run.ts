@@ -12,10 +12,10 @@ import { skipped, warning } from "../checks/job-warnings.ts";
 import { missedWarning } from "../checks/lost-work.ts";
 import { type Occurrence, occurrenceAt } from "../calendar/schedule.ts";
 import { SCHEDULER } from "../run/scheduled-jobs.ts";
-import { MAY_HAVE_RUN, mayHaveLostClaim } from "./job-start.ts";
 import { inTickLane } from "./lanes.ts";
 import { maxPollMsOf, type Next, poll } from "./polling.ts";
-import { reportDeadRun, type ScheduledJob } from "./scheduled-job.ts";
+import { commonRules, noteReported, reportMissed, type ScheduledJob } from "./scheduled-job.ts";
+import { judgeTick, MAY_HAVE_RUN } from "./tick-gate.ts";
 import { decide, stateOf, type TickFacts } from "./tick-decision.ts";
 import { WatchedCallback } from "./watched-callback.ts";
 
@@ -34,13 +34,14 @@ export class TickRun {
   /** Resolves when a shutdown has nothing left to report about this tick. Its callback may still be running. */
   readonly #reported = Promise.withResolvers<void>();
   #hasRunHere = false;
-  /** See `TickFacts` for these three. The history shows a run only until the next tick starts. */
+  /** See `TickFacts` for these two. The history shows a run only until the next tick starts. */
   #hasRun = false;
   #isRetry = false;
-  #wasTaken = false;
+  /** See `Contender`. */
+  #takenAtMs: number | undefined;
   /** Whether another replica or a pause answered for the tick at the last poll, so that this one can stop silently. */
   #isCovered = false;
-  /** Catching up has turned out to be unsafe. */
+  /** The gate has refused the tick for good. */
   #isAbandoned = false;
   /** When the run of another period was first seen to hold the lock. Monotonic. */
   #blockedAtMs: number | undefined;
@@ -59,11 +60,11 @@ export class TickRun {
 
   /** Reports every error, and never rejects. The last poll comes when the period ends. */
   async run(): Promise<void> {
-    const { requests, name, warn, fail } = this.#job;
+    const { requests, name, warn } = this.#job;
     requests.lifecycle.finishBeforeClose(this.#reported.promise);
     const ending = await poll(this.#job, {
       step: () => inTickLane(this.#job, (leaveLane) => this.#step(leaveLane)),
-      fail: (error) => fail(error, this.#tick),
+      fail: (error) => this.#reportUnstarted(error),
       maxPollMs: this.#maxPollMs,
       untilMs: this.#tick.endMs,
     });
@@ -74,19 +75,19 @@ export class TickRun {
   }
 
   async #step(leaveLane: () => void): Promise<Next> {
-    const { locks, requests, name, storedName, schedule, stop, fail } = this.#job;
+    const { locks, requests, name, storedName, schedule, stop, memory } = this.#job;
     const occurrence = await occurrenceAt(schedule, this.#tick.startMs);
     const status = await unlessAborted(locks.jobStatus(name, this.#options), stop);
     const facts = await unlessAborted(this.#facts(status, occurrence), stop);
     this.#isCovered =
       facts.hasRun || facts.isPaused || (!facts.hasFailedStart && ["running", "done"].includes(facts.state));
-    // The holder may have died before it recorded the start of the tick.
-    if (facts.hasEnded && facts.state === "running") this.#job.watchedFromMs = this.#tick.endMs;
+    if (status?.status === "done") memory.noteClaim(this.#tick, status.outcome);
+    else if (facts.isClaimed) memory.noteClaim(this.#tick);
     const decision = decide(facts);
     if (decision === "attempt") return await this.#attempt(facts.mayWait, occurrence, leaveLane);
     if (decision === "poll") return "poll";
     if (decision === "await-retry") return { pauseMs: Math.min(facts.retryInMs, CLOCK_CHECK_MS) };
-    if (decision === "report-failed-start") fail(this.#startError, this.#tick);
+    if (decision === "report-failed-start") this.#reportUnstarted(this.#startError);
     if (decision === "report-skipped") {
       publishAttempt(requests, storedName, occurrence, "skipped");
       this.#reportSkipped(status?.status === "running" ? status : undefined);
@@ -98,7 +99,7 @@ export class TickRun {
     const { requests, options, records } = this.#job;
     const { clock } = requests;
     const state = stateOf(status);
-    const needsClaim = state === "running" && this.#wasTaken && !options.retryFailed;
+    const needsClaim = state === "running" && this.#takenAtMs !== undefined && !options.retryFailed;
     const claim = needsClaim ? await records.readRun(id) : null;
     const needsHistory = (state === "due" || state === "blocked") && options.retryFailed;
     const history = needsHistory ? (await records.history.read())?.value : undefined;
@@ -118,7 +119,7 @@ export class TickRun {
       isRetry: this.#isRetry,
       isPaused,
       hasFailedStart: this.#startError !== undefined,
-      wasTaken: this.#wasTaken,
+      wasTaken: this.#takenAtMs !== undefined,
       mayWait: this.#isRetry || nowMs - (this.#blockedAtMs ?? nowMs) < (options.waitMs ?? Infinity),
       isClaimed: claim !== null,
       retryInMs: retryDueMs(history, id, this.#retryDelayMs) - clock.wallMs(),
@@ -129,13 +130,10 @@ export class TickRun {
   async #attempt(mayWait: boolean, { id }: Occurrence, leaveLane: () => void): Promise<Next> {
     const job = this.#job;
     const rules: SchedulerRules = {
-      startedBy: "tick",
+      ...commonRules(job),
       mayWait,
-      usesHostZone: job.usesHostZone,
       retryDelayMs: this.#retryDelayMs,
-      watchedFromMs: job.watchedFromMs,
       mayRun: (history) => this.#mayRun(history, id),
-      onDeadRun: (deadRun) => reportDeadRun(job, deadRun),
     };
     // The manager's default suits its HTTP handlers rather than a job.
     const storeWaitMs = job.options.storeWaitMs ?? Math.max(this.#tick.endMs - job.requests.clock.wallMs(), 1);
@@ -147,10 +145,13 @@ export class TickRun {
       throw error;
     });
     if (result === undefined) return this.#afterFailure(run);
+    if (result.status === "done") job.memory.noteClaim(this.#tick);
+    // The previous release does not announce a pause, and this replica may not poll for announcements.
+    if (result.status === "paused" && !job.memory.isPaused) await unlessAborted(job.memory.refresh(), job.stop);
     if (result.status === "paused") return this.#isRetry ? "poll" : "end";
     if (result.status !== "running" || this.#isAbandoned) return "end";
     this.#isCovered = !result.skipped;
-    this.#wasTaken ||= !result.skipped;
+    if (!result.skipped) this.#takenAtMs ??= job.requests.clock.monotonicMs();
     if (!result.skipped || mayWait) return "poll";
     this.#reportSkipped(result);
     return "end";
@@ -158,16 +159,21 @@ export class TickRun {
 
   /** Called under the job's lock, with the period unclaimed. */
   async #mayRun(history: JobHistory | undefined, id: string): Promise<boolean> {
-    const { requests, name, options, ticks, warn } = this.#job;
+    const job = this.#job;
     const tick = this.#tick;
-    // A run can have failed since the last poll.
-    if (options.retryFailed) return retryDueMs(history, id, this.#retryDelayMs) <= requests.clock.wallMs();
-    if (!this.#isCatchUp) return true;
-    // After a failed start, the start in the history can be this replica's own.
-    const hasStarted = Number(history?.latest?.startMs) >= tick.startMs && this.#startError === undefined;
-    this.#isAbandoned = history === undefined || hasStarted || (await mayHaveLostClaim(this.#job, tick, history));
-    if (this.#isAbandoned) warn(missedWarning(name, { ticks, first: tick, last: tick }, MAY_HAVE_RUN));
-    return !this.#isAbandoned;
+    const contender = {
+      tick,
+      id,
+      isCatchUp: this.#isCatchUp,
+      retryDelayMs: this.#retryDelayMs,
+      hasFailedStart: this.#startError !== undefined,
+      takenAtMs: this.#takenAtMs,
+    };
+    const verdict = await judgeTick(job, contender, history);
+    const missed = { ticks: job.ticks, first: tick, last: tick };
+    if (verdict === "unsafe") reportMissed(job, missed, missedWarning(job.name, missed, MAY_HAVE_RUN));
+    this.#isAbandoned = verdict === "unsafe" || verdict === "done";
+    return verdict === "start";
   }
 
   #afterFailure({ state }: WatchedCallback): Next {
@@ -179,15 +185,20 @@ export class TickRun {
     return { pauseMs: this.#job.retryDelayMs ?? 2 * this.#retryDelayMs };
   }
 
+  #reportUnstarted(error: unknown): void {
+    noteReported(this.#job, this.#tick.startMs, this.#tick.endMs);
+    this.#job.fail(error, this.#tick);
+  }
+
   #reportRun(error: unknown): void {
     const { shutdown, fail } = this.#job;
     fail(error, this.#tick);
     if (shutdown.aborted) this.#reported.resolve();
   }
 
-  /** Warns only of the first tick of a series. A new blocker ends it, because a slower clock may have run the last tick. */
+  /** Reports only the first tick of a series. A new blocker ends it, because a slower clock may have run the last tick. */
   #reportSkipped(blocker: JobRunning | undefined): void {
-    const { name, warn, lastSkipped } = this.#job;
+    const { name, ticks, lastSkipped } = this.#job;
     const { key, startMs, endMs } = this.#tick;
     const blockedSinceMs = blocker?.sinceMs;
     this.#job.lastSkipped = { endMs, blockedSinceMs };
@@ -195,7 +206,8 @@ export class TickRun {
     const { code, message } = blocker
       ? skipped(name, blocker)
       : warning("skipped", name, `period ${key} ended before it could run`);
-    warn({ code, message: `${message}. If further ticks are skipped in a row, they cause no warning.` });
+    const text = `${message}. If further ticks are skipped in a row, the next run reports them.`;
+    reportMissed(this.#job, { ticks, first: this.#tick, last: this.#tick }, { code, message: text });
   }
 
   #hasEnded(): boolean {

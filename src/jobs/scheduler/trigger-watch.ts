@@ -1,10 +1,9 @@
-/** Tells the schedules of one manager about their triggers. While there are none, that costs one read per poll. */
+/** Tells the schedules of one manager about triggers, pauses and lost records. Without any, a poll is one read. */
 import { TRIGGER_LOG } from "../../core/contract/markers.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
 import { pause } from "../../core/locks/recipes/leader.ts";
-import { markersOf } from "../records/hold-markers.ts";
 import type { Trigger } from "../records/job-records.ts";
-import { readTriggerLog, triggeredSince } from "../records/trigger-log.ts";
+import { changedSince, openTriggerLog } from "../records/trigger-log.ts";
 import { inTurn } from "./lanes.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 
@@ -25,7 +24,7 @@ export function watchTriggers(job: ScheduledJob, onTrigger: (trigger: Trigger) =
 class TriggerWatch {
   readonly #requests: Requests;
   readonly #listeners = new Map<ScheduledJob, (trigger: Trigger) => void>();
-  /** The jobs whose trigger has yet to be read. */
+  /** The jobs whose records have yet to be read. */
   readonly #unread = new Set<ScheduledJob>();
   /** The last entry of the log at the last poll. */
   #seen: string | undefined;
@@ -57,7 +56,7 @@ class TriggerWatch {
       this.#wakeUp = new AbortController();
       const { signal } = this.#wakeUp;
       // The next poll makes up for a failure, and the ticks report an unusable store.
-      const hasRead = await this.#poll().catch(() => false);
+      const hasRead = await this.#poll(signal).catch(() => false);
       // An engine knows its service only once it has connected.
       const { scope, triggerPollMs = DEFAULT_POLL_MS } = engine.traits;
       const isOff = triggerPollMs === 0;
@@ -71,13 +70,12 @@ class TriggerWatch {
   }
 
   /** Resolves to whether every read has succeeded. */
-  async #poll(): Promise<boolean> {
-    const entries = await readTriggerLog(markersOf(this.#requests.engine));
-    // The log is also missing while it is replaced.
-    if (entries.length > 0 && entries.at(-1) !== this.#seen) {
-      const mayBeTriggered = triggeredSince(entries, this.#seen);
-      for (const job of this.#listeners.keys()) if (mayBeTriggered(job.storedName)) this.#unread.add(job);
-      this.#seen = entries.at(-1);
+  async #poll(signal: AbortSignal): Promise<boolean> {
+    const log = await openTriggerLog(this.#requests, signal);
+    if (log.at(-1) !== this.#seen) {
+      const mayHaveChanged = changedSince(log, this.#seen);
+      for (const job of this.#listeners.keys()) if (mayHaveChanged(job.storedName)) this.#unread.add(job);
+      this.#seen = log.at(-1);
     }
     const reads = [...this.#unread].map((job) => inTurn(this.#requests, () => this.#read(job)));
     return (await Promise.allSettled(reads)).every(({ status }) => status === "fulfilled");
@@ -85,6 +83,7 @@ class TriggerWatch {
 
   async #read(job: ScheduledJob): Promise<void> {
     if (job.stop.aborted) return;
+    await job.memory.refresh();
     const trigger = await job.records.readTrigger(this.#requests.clock.wallMs());
     this.#unread.delete(job);
     if (trigger !== null) this.#listeners.get(job)?.(trigger);

@@ -35,6 +35,7 @@ export class WatchedCallback {
     this.state = "running";
     this.#onStart?.();
     this.#job.knownToken = String(lock.token);
+    if (!this.#job.options.retryFailed) this.#job.memory.noteClaim(this.#tick);
     if (signal.aborted) onAbort();
     signal.addEventListener("abort", onAbort);
     try {
@@ -56,7 +57,9 @@ export class WatchedCallback {
    */
   async during<T>(attempt: Promise<T>): Promise<T | undefined> {
     try {
-      return await attempt;
+      const result = await attempt;
+      if (this.state === "succeeded") this.#job.memory.noteClaim(this.#tick, "succeeded");
+      return result;
     } catch (error) {
       if (this.state === "not started") throw error;
       if (!this.#wasReported) this.#report(error);

@@ -1,0 +1,144 @@
+/**
+ * What one replica has seen of a job's records, so that it can restore them if the store loses its data, as in a flush.
+ * It restores without the job's lock, which a long run may hold, and therefore only adds what is missing.
+ */
+import type { Tick } from "../calendar/cron.ts";
+import { occurrenceAt } from "../calendar/schedule.ts";
+import { warning } from "../checks/job-warnings.ts";
+import { EXACT } from "../checks/lost-work.ts";
+import { underCommandLock } from "../records/bookkeeping-request.ts";
+import { registerJob } from "../records/job-directory.ts";
+import { scheduledBy } from "../records/job-history.ts";
+import { claimTtlMs, type RunOutcome } from "../records/job-records.ts";
+import { mergedPauses, type Pauses } from "../records/pauses.ts";
+import { announce, openTriggerLog } from "../records/trigger-log.ts";
+import type { JobSettings } from "./job-settings.ts";
+
+interface Sighting {
+  /** That of the trigger log. */
+  readonly epoch: string;
+  /** Monotonic. */
+  readonly atMs: number;
+  readonly pauses: Pauses;
+}
+
+interface Claim {
+  readonly tick: Tick;
+  readonly outcome: RunOutcome | "unknown";
+}
+
+export class JobMemory {
+  /** Until the replica's start has checked its schedule against the recorded one, it must not restore it. */
+  isAccepted = false;
+  /** When this replica last found that the store may have lost its data. Monotonic. */
+  lossFoundAtMs: number = -Infinity;
+  readonly #job: JobSettings;
+  #seen: Sighting | undefined;
+  #claim: Claim | undefined;
+  /** Refreshes run in turn, so that an older reading cannot replace a newer one. */
+  #lastRefresh: Promise<unknown> = Promise.resolve();
+
+  constructor(job: JobSettings) {
+    this.#job = job;
+  }
+
+  get isPaused(): boolean {
+    return (this.#seen?.pauses.current ?? null) !== null;
+  }
+
+  isClaimed(tick: Tick): boolean {
+    return this.#claim?.tick.startMs === tick.startMs;
+  }
+
+  noteClaim(tick: Tick, outcome: Claim["outcome"] = "unknown"): void {
+    if (outcome !== "unknown" || !this.isClaimed(tick)) this.#claim = { tick, outcome };
+  }
+
+  /** Reads the pauses and the claim of the latest tick. If the store may have lost them, it restores them instead. */
+  refresh(): Promise<void> {
+    const refreshed = this.#lastRefresh.then(() => this.#refresh());
+    this.#lastRefresh = refreshed.catch(() => {});
+    return refreshed;
+  }
+
+  async #refresh(): Promise<void> {
+    const { requests, records, ticks, stop } = this.#job;
+    const { clock } = requests;
+    const [atMs, known] = [clock.monotonicMs(), this.#claim];
+    const seen = this.#seen ?? {
+      epoch: (await openTriggerLog(requests, stop))[0],
+      atMs,
+      pauses: { current: null, past: [] },
+    };
+    const tick = ticks(clock.wallMs(), EXACT);
+    const { id } = await occurrenceAt(this.#job.schedule, tick.startMs);
+    let pauses = await records.readPauses();
+    const outcome = (await records.readRun(id)) && (await records.readOutcome(id));
+    // Checked last, so that it proves that those reads preceded any loss.
+    const [epoch] = await openTriggerLog(requests, stop);
+    const intactMs = (await requests.engine.intactMs(records.claimName(id))) ?? Infinity;
+    if (epoch !== seen.epoch || intactMs < clock.monotonicMs() - seen.atMs) {
+      this.lossFoundAtMs = clock.monotonicMs();
+      pauses = await underCommandLock(requests, () => this.#restore(seen.pauses), stop);
+    } else if (outcome === null && this.#claim === known && this.isClaimed(tick)) {
+      // An operator has cleared the tick.
+      this.#claim = undefined;
+    }
+    if (outcome !== null) this.noteClaim(tick, outcome);
+    this.#seen = { epoch, atMs, pauses };
+  }
+
+  /** The schedule comes last, because it lets an operator's commands find the job. */
+  async #restore(seen: Pauses): Promise<Pauses> {
+    const { requests, records, name, storedName, warn } = this.#job;
+    const stored = await records.readPauses();
+    const pauses = mergedPauses(stored, seen);
+    await records.writePauses(stored, pauses, requests.client);
+    const restored: string[] = [];
+    if (pauses.current !== stored.current) {
+      await announce(requests, storedName);
+      restored.push(pauses.current === null ? "its resumption" : "its pause");
+    }
+    const claim = this.#claim;
+    if (claim !== undefined && (await this.#restoreClaim(claim)))
+      restored.push(`the claim of period ${claim.tick.key}`);
+    if (this.isAccepted && (await this.#restoreSchedule())) restored.push("its schedule");
+    if (restored.length > 0) {
+      const text = `the store has lost the job's records, as in a flush. This replica restored ${restored.join(", ")}.`;
+      warn(warning("restored", name, text));
+    }
+    return pauses;
+  }
+
+  /** Resolves to whether the claim was missing. Another replica may have restored it without knowing the outcome. */
+  async #restoreClaim({ tick, outcome }: Claim): Promise<boolean> {
+    const { requests, records, schedule } = this.#job;
+    const occurrence = await occurrenceAt(schedule, tick.startMs);
+    const { id } = occurrence;
+    const ttlMs = claimTtlMs(occurrence, requests.clock.wallMs());
+    const isMissing = (await records.readRun(id)) === null;
+    if (isMissing) await records.writeRun(id, ttlMs, requests.client);
+    if (outcome !== "unknown" && (await records.readOutcome(id)) === "unknown") {
+      await records.writeOutcome(id, outcome, ttlMs, requests.client);
+    }
+    return isMissing;
+  }
+
+  /** Resolves to whether the history was missing. No earlier tick is owed, because any of them may have run. */
+  async #restoreSchedule(): Promise<boolean> {
+    const { requests, records, storedName, schedule, ticks } = this.#job;
+    if ((await records.history.read()) !== null) return false;
+    const nowMs = requests.clock.wallMs();
+    const { startMs, endMs } = ticks(nowMs, EXACT);
+    const history = {
+      name: storedName,
+      schedule,
+      scheduledMs: Math.floor(nowMs) + 1,
+      latest: null,
+      lastSuccessMs: null,
+    };
+    await records.seedHistory(scheduledBy(history, requests.engine.traits), endMs - startMs, requests.client);
+    await registerJob(requests, storedName);
+    return true;
+  }
+}

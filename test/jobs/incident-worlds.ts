@@ -1,0 +1,97 @@
+/** The stores and clocks on which an incident is played. */
+import { setTimeout as delay } from "node:timers/promises";
+import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import { JOB_RECORD_PREFIX, TRIGGER_LOG } from "../../src/core/contract/markers.ts";
+import { MemorySpace } from "../../src/engines/memory/space.ts";
+import { sleep, systemClock } from "../../src/runtime/clock.ts";
+import { ManualClock } from "../../src/testing/manual-clock.ts";
+import { track } from "../core/unreliable-store.ts";
+import { releaseModule } from "../upgrade/release-module.ts";
+
+async function load(entry: string) {
+  const paths = ["index.ts", "core/lease/lease-engine.ts", "engines/memory/store.ts"];
+  return Object.assign({}, ...(await Promise.all(paths.map((path) => import(new URL(path, entry).href)))));
+}
+
+export const RELEASES = {
+  current: await load(new URL("../../src/index.ts", import.meta.url).href),
+  previous: await load(await releaseModule(PREVIOUS_RELEASE, { isBuilt: false })),
+};
+
+/** Ticks are two hours apart, so that a replica can start on either side of the default `catchUpMs`. */
+export function memoryWorld(seed: number) {
+  const clock = new ManualClock({ wallMs: Date.UTC(2027, 0, 4, 1, 50, 10), seed });
+  const space = new MemorySpace();
+  const admin = new RELEASES.current.MemoryStore(space, clock);
+  let flushedAtMs = -Infinity;
+  return {
+    clock,
+    periodMs: 7_200_000,
+    /** The second has its ticks halfway between those of the first. */
+    crons: ["0 */2 * * *", "0 1-23/2 * * *"],
+    /** By then every replica has seen a change. */
+    settleMs: 20_000,
+    /** Covers the skew of a clock, and the commands between a tick and its callback. */
+    slackMs: 3_000,
+    advance: (ms) => clock.advance(ms),
+    async finish(promise) {
+      const state = track(promise);
+      for (await clock.settle(); state.status === "pending";) await clock.advance(20);
+      return await promise;
+    },
+    /** As on Redis, where the holders restore their locks. */
+    async flush({ isReported = true, sparesLog = false } = {}) {
+      if (isReported) flushedAtMs = clock.monotonicMs();
+      const names = (await Array.fromAsync(admin.names(JOB_RECORD_PREFIX))).filter(
+        (name) => !sparesLog || name !== TRIGGER_LOG,
+      );
+      const queues = await Promise.all(names.map((name) => admin.inspect(name)));
+      const records = names.flatMap((name, at) =>
+        queues[at].filter((it) => it.isReleased).map((it) => [name, it.token]),
+      );
+      await Promise.all(records.map(([name, token]) => admin.evict(name, token)));
+    },
+    /** No timer fires and no command is sent once `replica.hasExited` is set. */
+    async open(release, replica = { skewMs: 0, latencyMs: 0 }) {
+      const host = {
+        monotonicMs: () => clock.monotonicMs(),
+        wallMs: () => clock.wallMs() + replica.skewMs,
+        after: (delayMs, run) => clock.after(delayMs, () => replica.hasExited || run()),
+        stayAlive: () => clock.stayAlive(),
+        random: () => clock.random(),
+        randomBytes: (size) => clock.randomBytes(size),
+        pauseDuring: (work) => clock.pauseDuring(work),
+      };
+      const store = new release.MemoryStore(space, clock);
+      for (const operation of ["request", "renew", "release", "withdraw", "evict", "inspect"]) {
+        const original = store[operation].bind(store);
+        store[operation] = async (...parameters) => {
+          if (replica.hasExited) await new Promise(() => {});
+          const result = await original(...parameters);
+          if (replica.latencyMs > 0) await sleep(host, replica.latencyMs);
+          return result;
+        };
+      }
+      const engine = new release.LeaseEngine(store, host);
+      engine.intactMs = async () => clock.monotonicMs() - flushedAtMs;
+      return await release.connect(engine, replica.defaults);
+    },
+    crash() {},
+  };
+}
+
+/** A process cannot die here, so a crash is a shutdown that does not wait for its run. */
+export function serverWorld(url: string, flush?: () => Promise<unknown>) {
+  return {
+    clock: systemClock,
+    periodMs: 10_000,
+    crons: ["*/10 * * * * *", "5-59/10 * * * * *"],
+    settleMs: 7_000,
+    slackMs: 1_500,
+    advance: (ms) => delay(ms),
+    finish: (promise) => promise,
+    flush,
+    open: (release) => release.connect(url),
+    crash: (locks) => locks.close({ finishMs: 0 }),
+  };
+}
