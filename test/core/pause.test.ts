@@ -202,20 +202,20 @@ test("a takeover gives up if the gate cannot be checked after it", async (t) => 
   assert.deepEqual([result.status, await queueOf(store)], ["ENGINE_UNAVAILABLE", []]);
 });
 
-test("a check from before an expected loss does not cover a later grant", async (t) => {
-  const { clock, client, marker } = createServer(t);
-  const { locks, gate } = await client();
-  await locks.request("a", () => {});
-  gate.expectLoss(clock.monotonicMs() + 500);
-  await clock.advance(499);
-  await locks.request("a", () => {});
-  assert.equal(marker.checks, 1);
-  await clock.advance(1);
-  marker.lossAtMs = clock.monotonicMs();
-  const result = track(locks.acquire("a"));
-  await clock.advance(0);
-  assert.deepEqual([result.status, marker.checks], ["pending", 2]);
-});
+for (const leftMs of [500, 0]) {
+  test(`a check that expects a loss in ${leftMs} ms does not cover a later grant`, async (t) => {
+    const { clock, client, marker } = createServer(t);
+    const { locks, gate } = await client();
+    await locks.request("a", () => {});
+    await gate.verify(async (expectLoss) => void expectLoss(clock.monotonicMs() + leftMs));
+    assert.ok(gate.covers(clock.monotonicMs() + leftMs - 1));
+    await clock.advance(leftMs);
+    marker.lossAtMs = clock.monotonicMs();
+    const result = track(locks.acquire("a"));
+    await clock.advance(0);
+    assert.deepEqual([result.status, marker.checks], ["pending", 2]);
+  });
+}
 
 test("singleFlight loads once during the pause, and waits for a holder that has survived", async (t) => {
   const { clock, client, failOver, warnings } = createServer(t);

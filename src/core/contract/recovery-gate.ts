@@ -29,8 +29,11 @@ export interface Pause {
   readonly recoveryMs: number;
 }
 
+/** Says that the server may record a loss from `atMs` on, so that the check covers no later answer. Monotonic. */
+export type ExpectLoss = (atMs: number) => void;
+
 /** Compares the server's identity with the marker, and records a change. Resolves to undefined if there has been none. */
-export type MarkerCheck = () => Promise<Loss | undefined>;
+export type MarkerCheck = (expectLoss: ExpectLoss) => Promise<Loss | undefined>;
 
 export class RecoveryGate {
   readonly #clock: Clock;
@@ -39,10 +42,8 @@ export class RecoveryGate {
   /** Monotonic. It never moves back, because a later check can reach a server that does not know of the loss. */
   #lossAtMs = -Infinity;
   #cause: Loss["cause"] = "failover";
-  /** When the latest completed check was sent. Monotonic. */
-  #checkedAtMs = -Infinity;
-  /** See `expectLoss`. Monotonic. */
-  #lossDueAtMs = -Infinity;
+  /** The completed checks cover the answers that arrive before this time. Monotonic. */
+  #coversUntilMs = -Infinity;
   #invalidations = 0;
   #refreshing: Promise<void> | undefined;
 
@@ -57,8 +58,10 @@ export class RecoveryGate {
   async verify(check: MarkerCheck): Promise<void> {
     const sentAtMs = this.#clock.monotonicMs();
     const invalidations = this.#invalidations;
-    const loss = await check();
-    if (invalidations === this.#invalidations) this.#checkedAtMs = Math.max(this.#checkedAtMs, sentAtMs);
+    let lossDueAtMs = Infinity;
+    const loss = await check((atMs) => (lossDueAtMs = atMs));
+    const validUntilMs = invalidations === this.#invalidations ? sentAtMs + MAX_CHECK_AGE_MS : -Infinity;
+    this.#coversUntilMs = Math.min(Math.max(this.#coversUntilMs, validUntilMs), lossDueAtMs);
     if (loss === undefined) return;
     const lossAtMs = this.#clock.monotonicMs() - Math.max(0, loss.ageMs);
     if (lossAtMs <= this.#lossAtMs) return;
@@ -69,18 +72,12 @@ export class RecoveryGate {
   /** Discards the earlier checks, including those in flight, because the server may be another one now. */
   invalidate(): void {
     this.#invalidations++;
-    this.#checkedAtMs = -Infinity;
-  }
-
-  /** The server may record a loss from `atMs` on, so earlier checks do not cover later answers. */
-  expectLoss(atMs: number): void {
-    this.#lossDueAtMs = Math.max(this.#lossDueAtMs, atMs);
+    this.#coversUntilMs = -Infinity;
   }
 
   /** Whether a check is recent enough for an answer of the store that arrived at `answeredAtMs`. */
   covers(answeredAtMs: number): boolean {
-    if (this.#checkedAtMs < this.#lossDueAtMs && this.#lossDueAtMs <= answeredAtMs) return false;
-    return answeredAtMs - this.#checkedAtMs < MAX_CHECK_AGE_MS;
+    return answeredAtMs < this.#coversUntilMs;
   }
 
   /** Resolves when the gate `covers` an answer that arrived at `answeredAtMs`. Concurrent callers share a check. */

@@ -7,7 +7,7 @@ import {
   replyCode,
   type SendOptions,
 } from "../../../clients/redis/index.ts";
-import { type Loss, RecoveryGate, recoveryError } from "../../../core/contract/recovery-gate.ts";
+import { type ExpectLoss, type Loss, RecoveryGate, recoveryError } from "../../../core/contract/recovery-gate.ts";
 import { systemClock } from "../../../runtime/clock.ts";
 import { ClosedError } from "../../../runtime/errors.ts";
 import { waitAtMost } from "../../../runtime/timeouts.ts";
@@ -53,7 +53,7 @@ export class ServerRecovery implements Recovery {
     this.#options = options;
     this.#wakeups = wakeups;
     this.#marker = new Marker(prefix + RECOVERY_MARKER, options, this.#closing.signal);
-    this.#gate = new RecoveryGate(clock, recoveryMs, () => this.#readLoss());
+    this.#gate = new RecoveryGate(clock, recoveryMs, (expectLoss) => this.#readLoss(expectLoss));
     this.rollCall = new RollCall(redis, options, restorer, (answer) => this.#check({ answer }));
   }
 
@@ -79,7 +79,9 @@ export class ServerRecovery implements Recovery {
   async checkConnection(connection: NewConnection): Promise<void> {
     const options = { channels: this.rollCall.channels, isPassive: true };
     const run: RunScript = (script, keys, args) => connection.run(script, keys, args());
-    await this.#gate.verify(() => this.#marker.check(run, options).then((state) => this.#lossOf(state), unlessMoved));
+    await this.#gate.verify((expectLoss) =>
+      this.#marker.check(run, options).then((state) => lossOf(state, expectLoss), unlessMoved),
+    );
   }
 
   /** Starts a roll call if the marker is missing, and resolves when the server is open. Rejects if that takes long. */
@@ -117,14 +119,14 @@ export class ServerRecovery implements Recovery {
     }
   }
 
-  async #readLoss(): Promise<Loss | undefined> {
+  async #readLoss(expectLoss: ExpectLoss): Promise<Loss | undefined> {
     try {
       const state = await this.#marker.checkAfterStartup(this.#runner(BACKGROUND), {
         channels: this.rollCall.channels,
         isPassive: this.#wakeups.isDormant || this.#closing.signal.aborted,
       });
       this.#isClosed = state.closedMs > 0;
-      return this.#lossOf(state);
+      return lossOf(state, expectLoss);
     } catch (error) {
       if (replyCode(error) === "MOVED") return undefined;
       throw toEngineError(error);
@@ -137,21 +139,21 @@ export class ServerRecovery implements Recovery {
     const isPassive = this.#closing.signal.aborted;
     const checking = this.#marker.check(this.#runner({ priority: PRIORITY.high }), { ...options, channels, isPassive });
     await this.#gate
-      .verify(async () => this.#lossOf(await checking))
+      .verify(async (expectLoss) => lossOf(await checking, expectLoss))
       .catch((error: unknown) => Promise.reject(toEngineError(error)));
     return await checking;
-  }
-
-  /** A roll call that ends without all answers becomes a loss, which another client may be the one to record. */
-  #lossOf({ loss, closedUntilMs }: MarkerState): Loss | undefined {
-    if (closedUntilMs !== undefined) this.#gate.expectLoss(closedUntilMs);
-    return loss;
   }
 
   #runner(options: SendOptions): RunScript {
     const run = through(this.#redis, options);
     return (script, keys, args) => listedIn(this.#runs, run(script, keys, args));
   }
+}
+
+/** A roll call that ends without all answers becomes a loss, which another client may be the one to record. */
+function lossOf({ loss, closedUntilMs }: MarkerState, expectLoss: ExpectLoss): Loss | undefined {
+  if (closedUntilMs !== undefined) expectLoss(closedUntilMs);
+  return loss;
 }
 
 function ignore(): void {}
