@@ -270,6 +270,12 @@ test("a check during a roll call does not cover the time after its deadline", as
   assert.deepEqual([gate.covers(clock.monotonicMs() + 398), gate.covers(clock.monotonicMs() + 399)], [true, false]);
 });
 
+test("nor does a check in the call's last millisecond", async () => {
+  const { recovery, connection, gate, clock } = createServer({ ...CLOSED, closedMs: 1 });
+  await recovery.checkConnection(connection);
+  assert.equal(gate.covers(clock.monotonicMs()), false);
+});
+
 test("a node of a Cluster that lacks the marker's slot is unguarded", async () => {
   const { recovery, connection, gate } = createServer(new RedisReplyError("MOVED 1 127.0.0.1:1"));
   await recovery.open();
