@@ -264,6 +264,13 @@ for (const [what, [prepare, terms, expected]] of Object.entries(RESTORES)) {
   });
 }
 
+test("one call restores several locks, each with its own token", async () => {
+  await server.command("FLUSHALL");
+  const items = ["a", "b"].flatMap((id, n) => [encode(id, shared(2)), TOKEN + n, 5_000]);
+  assert.deepEqual(await run("restore", ["k", "k", "m"], ["me", micros(DEADLINE), ...items]), [1, 1]);
+  assert.equal(await restore("b", shared(2), { token: TOKEN + 1, deadline: NOW }), 1);
+});
+
 test("nothing is restored from the deadline on", async () => {
   await server.command("FLUSHALL");
   assert.equal(await restore("a", {}, { deadline: NOW }), 0);
