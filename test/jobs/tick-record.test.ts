@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { describeJob, forgetJob, MissedTickError, pauseJob, resumeJob, triggerJob } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
 import { memoryWorld, RELEASES } from "./incident-worlds.ts";
-import { DAY, HOUR, MINUTE } from "./replicas.ts";
+import { createFleet, DAY, HOUR, MINUTE } from "./replicas.ts";
 
 const NIGHTLY = { cron: "0 3 * * *", timeZone: "UTC" };
 const fail = () => Promise.reject(new Error("failed"));
@@ -330,4 +330,19 @@ test("a tick that was missed before a pause is reported instead of caught up", a
   await resumeJob(operator, "job");
   await start();
   assert.deepEqual([runs, errors.map(({ code }) => code)], [[], ["MISSED_TICK"]]);
+});
+
+test("a tick reaches its callback or onError, at whichever step a shutdown meets it", async () => {
+  for (let delayMs = 0; delayMs < 100; delayMs += 4) {
+    const { clock, start, runs, reports } = createFleet();
+    const { locks, link } = await start({ onWarning() {} });
+    await clock.advance(HOUR - 1);
+    link.latencyMs = 4;
+    await clock.advance(1 + delayMs);
+    void locks.close({ finishMs: 0 });
+    await clock.advance(MINUTE);
+    await start({ catchUpMs: 0, onWarning() {} });
+    await clock.advance(MINUTE);
+    assert.ok(runs.length + reports.length > 0, `the tick was lost by a shutdown after ${delayMs} ms`);
+  }
 });

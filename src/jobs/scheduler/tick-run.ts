@@ -41,6 +41,8 @@ export class TickRun {
   #takenAtMs: number | undefined;
   /** Whether another replica or a pause answered for the tick at the last poll, so that this one can stop silently. */
   #isCovered = false;
+  /** The gate has let an attempt of this replica start. */
+  #wasAdmitted = false;
   /** The gate has refused the tick for good. */
   #isAbandoned = false;
   /** When the run of another period was first seen to hold the lock. Monotonic. */
@@ -69,7 +71,9 @@ export class TickRun {
       untilMs: this.#tick.endMs,
     });
     if (ending === "stopped" && !this.#hasRunHere && !this.#isCovered) {
-      warn(warning("skipped", name, `this replica stopped while period ${this.#tick.key} was waiting to run`));
+      // The history shows an admitted tick as started, so no later replica reports it as missed.
+      if (this.#wasAdmitted && this.#startError !== undefined) this.#reportUnstarted(this.#startError);
+      else warn(warning("skipped", name, `this replica stopped while period ${this.#tick.key} was waiting to run`));
     }
     this.#reported.resolve();
   }
@@ -173,6 +177,7 @@ export class TickRun {
     const missed = { ticks: job.ticks, first: tick, last: tick };
     if (verdict === "unsafe") reportMissed(job, missed, missedWarning(job.name, missed, MAY_HAVE_RUN));
     this.#isAbandoned = verdict === "unsafe" || verdict === "done";
+    this.#wasAdmitted ||= verdict === "start";
     return verdict === "start";
   }
 
