@@ -18,7 +18,10 @@ async function checkOnServer(worldOf): Promise<void> {
     try {
       for (const check of CHECKS) check(incident);
     } catch (error) {
-      throw new Error(`this history failed: ${JSON.stringify(incident.history)}`, { cause: error });
+      const { history, deploys, commands, flushes, reported } = incident;
+      throw new Error(`this history failed: ${JSON.stringify({ history, deploys, commands, flushes, reported })}`, {
+        cause: error,
+      });
     }
   }
 }
@@ -45,7 +48,7 @@ test("histories on servers", { concurrency: true }, async (t) => {
     t.after(() => store.stop());
     await checkOnServer((index) => {
       const url = new URL(store.url);
-      url.searchParams.set("schema", `incident${index}`);
+      url.searchParams.set("holdfastSchema", `incident${index}`);
       return serverWorld(url.href);
     });
   });

@@ -79,11 +79,11 @@ function pauseAt(incident: Incident, atMs: number): "paused" | "active" | "unsur
 
 /** The ticks of the schedule that was deployed last, except those that coincide with a deploy. */
 function ticksOf({ deploys, world, judgedUntilMs }: Incident): number[] {
-  return deploys.flatMap(({ atMs, schedule }, index) => {
+  return deploys.flatMap(({ doneMs, schedule }, index) => {
     const offsetMs = (schedule * world.periodMs) / 2;
     const untilMs = (deploys[index + 1]?.atMs ?? judgedUntilMs) - world.slackMs;
     const ticks = [];
-    const firstMs = Math.ceil((atMs + world.slackMs - offsetMs) / world.periodMs) * world.periodMs + offsetMs;
+    const firstMs = Math.ceil((doneMs + world.slackMs - offsetMs) / world.periodMs) * world.periodMs + offsetMs;
     for (let tickMs = firstMs; tickMs < untilMs; tickMs += world.periodMs) ticks.push(tickMs);
     return ticks;
   });

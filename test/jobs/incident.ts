@@ -94,8 +94,9 @@ export class Incident {
   async #act(action: Action): Promise<void> {
     const alive = this.replicas.filter(({ stoppedMs }) => stoppedMs === Infinity);
     if (action.kind === "deploy") {
-      this.deploys.push({ ...action, atMs: this.#nowMs });
+      const atMs = this.#nowMs;
       for (let index = 0; index < action.count; index++) await this.#start(action, index === 0 ? 0 : action.skewMs);
+      this.deploys.push({ ...action, atMs, doneMs: this.#nowMs });
       await this.#stop(alive);
     } else if (action.kind === "stop") await this.#stop(alive);
     else if (action.kind === "crash") await this.#crash(alive);
