@@ -83,8 +83,9 @@ const CRASH_DEPLOYMENTS = [
   "kubernetes",
 ];
 const RECOVERY_DEPLOYMENTS = ["redis", "postgres", "mysql"];
+const SHORT_RECOVERY_DEPLOYMENTS = ["redis-failover-unconfirmed", "redis-cluster"];
 /** The minutes that a fault run needs for its servers, its calibration and its final checks. */
-const FAULT_OVERHEAD = { crashes: 0.65, recovery: 1.2 };
+const FAULT_OVERHEAD = { crashes: 0.65, recovery: 1.2, "short-recovery": 0.7 };
 
 /** `directory` receives the histories of fault runs that do not pass. */
 export function releaseStages(commit: string, directory: string): Stage[] {
@@ -115,6 +116,7 @@ export function releaseStages(commit: string, directory: string): Stage[] {
     // Each conformance file starts many child processes, which load TypeScript slowly there and starve the other files.
     [tests("oldest-node", 4, [`--runtime=${OLDEST_NODE}`, "--jobs=2"], OLDEST_NODE_TESTS)],
     ...RECOVERY_DEPLOYMENTS.map((engine) => faults(engine, "recovery", 3)),
+    ...SHORT_RECOVERY_DEPLOYMENTS.map((engine) => faults(engine, "short-recovery", 3)),
   ];
 }
 
