@@ -34,7 +34,7 @@ const EXPLAINED_OPTIONS: Readonly<Record<string, string>> = {
   "docs/guide/lost-lock.html#stopping-the-work": "graceMs",
   "docs/guide/scheduled-jobs.html#deploys": "catchUpMs",
   "docs/guide/scheduled-jobs.html#finding-an-error": "onError",
-  "docs/guide/scheduled-jobs.html#pausing-and-triggering": "triggerPollMs",
+  "docs/guide/scheduled-jobs.html#polling-for-triggers": "triggerPollMs",
   "docs/guide/scheduled-jobs.html#retries": "retryFailed",
   "docs/guide/scheduled-jobs.html#scheduled-jobs": "timeZone",
   "docs/guide/service.html#graceful-shutdown": "finishMs",

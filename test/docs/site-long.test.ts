@@ -217,7 +217,7 @@ test("a search for an option finds the section that explains it first", async (t
     stallTimeoutMs: "guide/transactions#stall-recovery",
     storeWaitMs: "details/outages#limiting-the-wait-for-the-store",
     timeZone: "guide/scheduled-jobs#scheduled-jobs",
-    triggerPollMs: "guide/scheduled-jobs#pausing-and-triggering",
+    triggerPollMs: "guide/scheduled-jobs#polling-for-triggers",
     ttlMs: "guide/lost-lock#choosing-a-lease",
     waitingConnections: "engines/mysql#configuration",
     waitMs: "guide/everyday-use#wait-with-a-timeout",
