@@ -1,9 +1,11 @@
 /** The gates of a Cluster and the markers that they keep. The Cluster is an object with two masters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { RedisReplyError } from "../../../src/clients/redis/index.ts";
 import { ClusterRecovery } from "../../../src/engines/redis/recovery/cluster.ts";
+import { startupWaitMs } from "../../../src/engines/redis/recovery/startup.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 
 const START = 2e15;
@@ -204,4 +206,58 @@ test("a node that joins later gets a gate of its own, and no wait", async () => 
   Object.assign(master, { run_id: "r2", uptime_in_seconds: 1 });
   assert.notEqual(recovery.gateOf("a"), first);
   assert.equal(await stateOf(recovery), "open");
+});
+
+test("a master is guarded from the creation of its older marker", async () => {
+  const { clock, client } = createCluster();
+  await clock.advance(1_000);
+  const recovery = await client();
+  await clock.advance(4_000);
+  assert.equal(recovery.guardedMs("a"), 4_000);
+});
+
+test("a marker of the previous release has counted no flushes, so earlier ones cause no pause", async () => {
+  const { keys, client, stateOf, flush } = createCluster();
+  flush("cmdstat_flushdb:calls=1,usec=5");
+  keys.set(ROUTED, `open r1 - 0 - ${START} ${START + 30e6} 0 `);
+  assert.equal(await stateOf(await client()), "open");
+});
+
+test("a master that hides its identity after the wait keeps the first result", async () => {
+  const { clock, master, client } = createCluster();
+  await client();
+  await clock.advance(2_999);
+  master.uptime_in_seconds = 10;
+  const recovery = await client(() => (master.run_id = "000"));
+  assert.ok(recovery.gateOf("a").covers(clock.monotonicMs()));
+});
+
+test("closing ends the attempts to record a restart", async () => {
+  const { cluster, commands, client } = createCluster();
+  const recovery = await client();
+  cluster.failures.set(LOCAL, "CLUSTERDOWN The cluster is down");
+  await recovery.checkConnection({ address: "a" });
+  await turn();
+  commands.length = 0;
+  await recovery.close();
+  await turn();
+  assert.deepEqual(commands, []);
+});
+
+test("a master that has left the Cluster is forgotten", () => {
+  let address = "a";
+  const redis = { masterOf: () => address, masters: () => [address], nodeIdOf: String };
+  const recovery = new ClusterRecovery(redis, { clock: new ManualClock(), prefix: "p:", recoveryMs: 30_000 });
+  const [first, , again] = ["a", "b", "a"].map((each) => ((address = each), recovery.gateOf("name")));
+  assert.notEqual(again, first);
+});
+
+test("a process remembers its first contact with a limited number of servers", async () => {
+  const options = { clock: new ManualClock(), recoveryMs: 30_000 };
+  const waitMs = (runId) => startupWaitMs({ runId, uptimeMs: 5_000, reachableMs: 0 }, 2_000, options);
+  for (let n = 0; n < 100; n++) waitMs(String(n));
+  await options.clock.advance(500);
+  assert.equal(waitMs("0"), 1_500);
+  for (const runId of ["100", "101"]) waitMs(runId);
+  assert.equal(waitMs("0"), 2_000);
 });

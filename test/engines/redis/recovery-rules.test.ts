@@ -245,6 +245,11 @@ test("a closing client leaves the roll after its checks, and then starts no call
   assert.deepEqual(log, ["check", "reply", "leave", "passive check", "reply", "passive check", "reply"]);
 });
 
+test("a failure during a roll call is reported as an error of the engine", () =>
+  assert.rejects(createServer(new RedisReplyError("LOADING the dataset")).recovery.reopened(), {
+    code: "ENGINE_UNAVAILABLE",
+  }));
+
 test("a slow roll call and a refused marker are reported", async () => {
   await assert.rejects(createServer({ closedMs: 70, ageMs: 501 }).recovery.reopened(), /in a flush.* another 70 ms/);
   await createServer({ closedMs: 70, ageMs: 500 }, {}).recovery.reopened();
