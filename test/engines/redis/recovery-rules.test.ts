@@ -220,7 +220,7 @@ test("opening waits for a roll call that is in progress, but does not fail becau
     await recovery.open();
     return checks().length;
   };
-  const counts = [await checksToOpen({}), await checksToOpen(CLOSED, CLOSED, {}), await checksToOpen({ closedMs: 1 })];
+  const counts = [await checksToOpen({}), await checksToOpen(CLOSED, CLOSED, {}), await checksToOpen({ closedMs: 9 })];
   assert.deepEqual(counts, [1, 3, 2]);
 });
 
@@ -278,6 +278,12 @@ test("a check during a roll call does not cover the time after its deadline", as
 test("nor does a check in the call's last millisecond", async () => {
   const { recovery, connection, gate, clock } = createServer({ ...CLOSED, closedMs: 1 });
   await recovery.checkConnection(connection);
+  assert.equal(gate.covers(clock.monotonicMs()), false);
+});
+
+test("nor does a check in its last millisecond", async () => {
+  const { recovery, gate, clock } = createServer({ closedMs: 1 });
+  await assert.rejects(recovery.reopened(), /in a flush/);
   assert.equal(gate.covers(clock.monotonicMs()), false);
 });
 
