@@ -170,7 +170,10 @@ export class RedisStore implements LeaseStore {
     // If the server is replaced, the time of the last check tells whether that was a restart.
     recovery?.gateOf().prefetch();
     const answers = await this.#renew(renewals);
-    if (recovery === undefined || !answers.some(isUnknown)) return answers;
+    if (!areHolders || !answers.some(isUnknown)) return answers;
+    // This client may be the only one that can tell that a master of a Cluster has lost its data.
+    for (const { name } of renewals) this.gateOf(name)?.prefetch();
+    if (recovery === undefined) return answers;
     // A flush may have deleted those locks, and its roll call then restores them.
     await recovery.reopened().catch(ignore);
     await recovery.rollCall.attempted();

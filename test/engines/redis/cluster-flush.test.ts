@@ -6,7 +6,7 @@ import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { redis } from "../../../src/engines/redis/index.ts";
 import { connect, diagnose } from "../../../src/index.ts";
 import { assertOpen, assertPaused } from "./recovery-stage.ts";
-import { incident, locksOn, oneNodeCluster } from "./stage.ts";
+import { eventually, incident, locksOn, oneNodeCluster, sleep } from "./stage.ts";
 
 function clusterTest(name, body) {
   const run = async (t) => {
@@ -59,6 +59,17 @@ describe("a Cluster", { concurrency: 3 }, () => {
     await node.command("FLUSHALL");
     await node.command("CONFIG", "RESETSTAT");
     await assertPaused(locks, "a", "flush");
+    await assertPaused(await join(), "a", "flush");
+  });
+
+  clusterTest("pauses a new client after such a reset if a holder has noticed the flush", async ({ node, join }) => {
+    const lock = await (await join()).acquire("a");
+    await node.command("FLUSHALL");
+    await node.command("CONFIG", "RESETSTAT");
+    // An earlier check would still count.
+    await sleep(1_100);
+    await assert.rejects(lock.renew(), { code: "LOCK_LOST" });
+    await eventually("it records the flush", async () => (await node.command("KEYS", "*marker*")).length === 2);
     await assertPaused(await join(), "a", "flush");
   });
 

@@ -94,9 +94,25 @@ test("a flush breaks the seal, and the routed marker stores it as a restart", as
   const recovery = await client();
   flush("cmdstat_flushall:calls=3,usec=20,failed_calls=1\r\ncmdstat_flushdb:calls=1,usec=5");
   await recovery.reopened("a");
-  assert.deepEqual([recovery.gateOf("a").closedMs(0), recovery.sealOf("key")], [30_000, []]);
+  assert.deepEqual([recovery.gateOf("a").closedMs(0), recovery.sealOf("key")], [30_000, [LOCAL, keys.get(LOCAL)]]);
   assert.equal(keys.get(ROUTED), `open r1 - ${START} restart ${START} 3000000025 0 `);
   assert.deepEqual([await stateOf(recovery), recovery.sealOf("key")], ["flush 30", [LOCAL, keys.get(LOCAL)]]);
+});
+
+test("a seal that a script cannot confirm is left out until the next check", async () => {
+  const { client, stateOf } = createCluster();
+  const recovery = await client();
+  await recovery.reopened("a");
+  assert.deepEqual(recovery.sealOf("key"), []);
+  assert.deepEqual([await stateOf(recovery), recovery.sealOf("key").length], ["open", 2]);
+});
+
+test("an empty node at the address of a known master counts as its restart", async () => {
+  const { master, cluster, client, stateOf } = createCluster();
+  const recovery = await client();
+  cluster.nodeId = "id-new";
+  Object.assign(master, { run_id: "r2", uptime_in_seconds: 11 });
+  assert.deepEqual([await stateOf(recovery), await stateOf(await client())], ["restart 20", "restart 20"]);
 });
 
 test("a client that knew the marker needs no statistics to notice a flush", async () => {

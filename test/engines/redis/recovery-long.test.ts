@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { startScalingCluster } from "../../../servers/redis-scaling.ts";
 import { moveSlot } from "../../../servers/redis-slots.ts";
 import { startRedisCluster, startSentinelRedis } from "../../../servers/redis-topologies.ts";
-import { REDIS_AUTH } from "../../../servers/redis.ts";
+import { REDIS_ADMIN_PASSWORD, REDIS_AUTH } from "../../../servers/redis.ts";
 import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
 import { keyOf } from "../../../src/engines/redis/keys.ts";
 import { releaseModule } from "../../upgrade/release-module.ts";
 import { assertOpen, assertPaused, routedTo } from "./recovery-stage.ts";
-import { eventually, incident, locksOn, server } from "./stage.ts";
+import { eventually, incident, locksOn, server, sleep } from "./stage.ts";
 
 const clusterUrl = (nodes) => `redis+cluster://${REDIS_AUTH}${nodes.map(({ port }) => `127.0.0.1:${port}`).join()}`;
 const slotOf = (name) => hashSlot(keyOf("holdfast:", name));
@@ -196,6 +196,26 @@ test(
     for (const client of [await join(), locks]) for (const name of NAMES) await grantsAtOnce(client, name);
     await nodes[0].command("FLUSHALL");
     await assertPaused(await join(), NAMES[0], "flush");
+  }),
+);
+
+test(
+  "Cluster: a flush pauses a master whose local marker is migrating",
+  incident(async (t) => {
+    const cluster = await startRedisCluster({ backdated: true });
+    t.after(() => cluster.stop());
+    const [source, target] = cluster.nodes;
+    const locks = await locksOn(t, clusterUrl(cluster.nodes));
+    const [sourceId, targetId] = [await source.command("CLUSTER", "MYID"), await target.command("CLUSTER", "MYID")];
+    const [local] = await source.command("KEYS", `*${String(sourceId)}:{*`);
+    await target.command("CLUSTER", "SETSLOT", hashSlot(local), "IMPORTING", sourceId);
+    await source.command("CLUSTER", "SETSLOT", hashSlot(local), "MIGRATING", targetId);
+    await source.command("MIGRATE", "127.0.0.1", target.port, local, 0, 5_000, "AUTH", REDIS_ADMIN_PASSWORD);
+    await grantsAtOnce(locks, NAMES[0]);
+    await source.command("FLUSHALL");
+    // The script cannot read that marker, so the flush waits for the next check.
+    await sleep(1_100);
+    await assertPaused(locks, NAMES[0], "flush");
   }),
 );
 

@@ -125,7 +125,7 @@ async function readMasterState(
   const reader = new MasterEvidence(redis, address, options);
   const found = await reader.readMaster();
   if (found === undefined) return undefined;
-  const { evidence } = await reader.readRest(found.identity, found.local, undefined);
+  const { evidence } = await reader.readRest(found.state, found.local, undefined);
   const { loss, isNew } = lastLoss(evidence);
   const { nowMs, master } = evidence;
   // The pause begins when a client records it.

@@ -71,6 +71,7 @@ export class ClusterRecovery implements Recovery {
     for (const each of this.#masters.keys()) if (!current.includes(each)) this.#masters.delete(each);
     const mayBeReplacement = this.#firstNodeIds.includes(nodeId);
     const master = new Master(this.#redis, address, mayBeReplacement, this.#options, this.#closing.signal);
+    if (known !== undefined) master.succeed(known);
     this.#masters.set(address, master);
     return master;
   }

@@ -14,15 +14,11 @@ import { withTimeout } from "../../../runtime/timeouts.ts";
 import { toEngineError } from "../errors.ts";
 import { RECOVERY_MARKER } from "../keys.ts";
 import { BACKGROUND } from "./marker.ts";
-import { type Evidence, type MasterState, NO_FORMER_ID, type Sighting } from "./master-loss.ts";
+import { type Evidence, MARK_PER_FLUSH, type MasterState, NO_FORMER_ID, type Sighting } from "./master-loss.ts";
 import { MasterMarkers, MAX_FLUSH_MARK, type Reading } from "./master-marker.ts";
 
 /** The locks of a healthy shard must not depend on the shard that stores its routed marker. */
 const ROUTED_PATIENCE_MS = 2_500;
-const MICROSECONDS_IN_MARK = 1e9;
-
-/** What a master says about itself apart from its statistics. */
-export type Identity = Omit<MasterState, "flushMark">;
 
 export interface Readings {
   readonly evidence: Evidence;
@@ -48,13 +44,17 @@ export class MasterEvidence {
   }
 
   /** Resolves to undefined if the master hides its identity, or can store no lock with this prefix. */
-  async readMaster(): Promise<{ readonly identity: Identity; readonly local: Reading } | undefined> {
+  async readMaster(): Promise<{ readonly state: MasterState; readonly local: Reading } | undefined> {
     const key = this.#findLocalKey();
     if (key === undefined) return undefined;
     const reading = this.markers.read(key);
     // The master's role explains a failure better, and a master without an identity needs no marker.
     reading.catch(() => {});
-    const [server, replication] = await Promise.all([this.#info("server"), this.#info("replication")]);
+    const [server, replication, statistics] = await Promise.all([
+      this.#info("server"),
+      this.#info("replication"),
+      this.#info("commandstats"),
+    ]);
     if (replication.get("role") === "slave") throw this.#demoted();
     const runId = runIdOf(server);
     if (runId === undefined) return undefined;
@@ -62,17 +62,18 @@ export class MasterEvidence {
     // The server subtracts two times in whole seconds, so it may have run for a second less.
     const startedAtMs = uptime && this.#clock.monotonicMs() - Math.max(0, Number(uptime) - 1) * 1_000;
     const formerId = nonZero(replication.get("master_replid2")) ?? NO_FORMER_ID;
-    return { identity: { runId, formerId, startedAtMs: startedAtMs || undefined }, local: await reading };
+    const state = { runId, formerId, flushMark: flushMarkOf(statistics), startedAtMs: startedAtMs || undefined };
+    return { state, local: await reading };
   }
 
   /** Completes the result of `readMaster`. */
-  async readRest(identity: Identity, local: Reading, remembered: Sighting | undefined): Promise<Readings> {
+  async readRest(state: MasterState, local: Reading, remembered: Sighting | undefined): Promise<Readings> {
     const routed = await this.ifReachable(this.markers.read(this.#routedKey));
-    // Read last, so that it includes the flush that has deleted a marker.
+    // Read again, so that it includes the flush that has deleted a marker.
     const flushMark = flushMarkOf(await this.#info("commandstats"));
     const evidence: Evidence = {
       nowMs: this.#clock.monotonicMs(),
-      master: { ...identity, flushMark },
+      master: { ...state, flushMark },
       localKey: local.key,
       local: local.sighting,
       routed: routed === undefined ? "unreachable" : routed.sighting,
@@ -143,7 +144,7 @@ function flushMarkOf(statistics: ServerInfo): number {
       .map((command) => new URLSearchParams(statistics.get(command)?.replaceAll(",", "&")).get(field))
       .reduce((total, value) => total + Number(value), 0);
   const count = sum("calls") - sum("failed_calls");
-  return count <= 0 ? 0 : (count * MICROSECONDS_IN_MARK + (sum("usec") % MICROSECONDS_IN_MARK)) % MAX_FLUSH_MARK;
+  return count <= 0 ? 0 : (count * MARK_PER_FLUSH + (sum("usec") % MARK_PER_FLUSH)) % MAX_FLUSH_MARK;
 }
 
 function isPermanent(error: RedisReplyError): boolean {

@@ -5,6 +5,8 @@ import type { Loss } from "../../../core/contract/recovery-gate.ts";
 export const NO_FORMER_ID = "-";
 /** Two markers store the time of one loss on different clocks, and each conversion adds a round trip. */
 const SAME_LOSS_MS = 1_000;
+/** A flush mark is the number of flushes times this, plus their duration in microseconds. */
+export const MARK_PER_FLUSH = 1e9;
 
 /** What a master reports about itself. */
 export interface MasterState {
@@ -88,6 +90,10 @@ function replacement({ master, routed, nowMs }: Evidence, sightings: readonly Si
 function flush({ master, localKey, local, routed, remembered, nowMs }: Evidence): DatedLoss | undefined {
   const knewMarker = remembered?.key === localKey && remembered.runId === master.runId;
   if (local !== undefined) {
+    // While its slot migrates, the marker can be on another master, where it outlasts a flush.
+    const count = flushCountOf(master);
+    const isKnownCount = [local, routed].some((each) => typeof each === "object" && flushCountOf(each) === count);
+    if (count > 0 && !isKnownCount) return { cause: "flush", atMs: nowMs };
     // Another client has created it again, and may have had no evidence of the flush.
     const isRecreated = knewMarker && local.createdAt !== remembered.createdAt;
     return isRecreated ? { cause: "flush", atMs: local.createdAtMs } : undefined;
@@ -101,4 +107,8 @@ function flush({ master, localKey, local, routed, remembered, nowMs }: Evidence)
     if (isRecorded || isFirstCount) return undefined;
   }
   return { cause: "flush", atMs: nowMs };
+}
+
+function flushCountOf({ flushMark = 0 }: Pick<Sighting, "flushMark">): number {
+  return Math.floor(flushMark / MARK_PER_FLUSH);
 }

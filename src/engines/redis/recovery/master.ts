@@ -4,7 +4,7 @@ import { type Loss, RecoveryGate } from "../../../core/contract/recovery-gate.ts
 import { sleep, systemClock } from "../../../runtime/clock.ts";
 import { toEngineError } from "../errors.ts";
 import type { RecoveryOptions } from "./marker.ts";
-import { type Identity, MasterEvidence } from "./master-evidence.ts";
+import { MasterEvidence } from "./master-evidence.ts";
 import { lastLoss, type MasterState, type Sighting, type Verdict } from "./master-loss.ts";
 import { type Reading, textFor } from "./master-marker.ts";
 import { CLUSTER_STARTUP_MS, pause, startupWaitMs } from "./startup.ts";
@@ -13,7 +13,7 @@ const RECHECK_MS = 200;
 
 /** The result of comparing the master with both markers. */
 interface Comparison {
-  readonly identity: Identity;
+  readonly state: MasterState;
   readonly loss: Verdict["loss"];
   /** The local marker afterwards. */
   readonly local: Reading;
@@ -55,6 +55,11 @@ export class Master {
     this.#closing = closing;
   }
 
+  /** This node has taken the address of `predecessor`. Unless it was promoted, it has started without that node's locks. */
+  succeed(predecessor: Master): void {
+    this.#remembered = predecessor.#remembered;
+  }
+
   guardedMs(): number | undefined {
     if (this.#latest?.local.sighting === undefined) return undefined;
     return this.#options.clock.monotonicMs() - this.#latest.guardedSinceMs;
@@ -62,10 +67,11 @@ export class Master {
 
   /** Called when request.lua has found another marker than the seal describes. */
   async sealBroken(): Promise<void> {
+    const broken = this.seal.join();
     this.gate.invalidate();
     await this.gate.refresh(this.#options.clock.monotonicMs());
-    // Until the next check, so that a service whose scripts cannot see the marker does not refuse every attempt.
-    this.seal = [];
+    // The service's scripts cannot see the marker. Without the seal, requests pass until the next check.
+    if (this.seal.join() === broken) this.seal = [];
   }
 
   /**
@@ -91,12 +97,12 @@ export class Master {
     try {
       const found = await this.#evidence.readMaster();
       if (found === undefined) return undefined;
-      const { identity, local } = found;
-      if (!this.#isUnchanged(identity, local)) return this.#lossOf(await this.#compareAfterStartup(identity, local));
+      const { state, local } = found;
+      if (!this.#isUnchanged(state, local)) return this.#lossOf(await this.#compareAfterStartup(state, local));
       this.#useSeal(local);
       // An earlier check could not reach the routed marker. Grants do not wait for it again.
       if (this.#latest?.isStored === false)
-        this.gate.verify(async () => this.#lossOf(await this.#compare(identity, local))).catch(ignore);
+        this.gate.verify(async () => this.#lossOf(await this.#compare(state, local))).catch(ignore);
       // The gate remembers an earlier loss.
       return undefined;
     } catch (error) {
@@ -104,14 +110,15 @@ export class Master {
     }
   }
 
-  #isUnchanged({ runId, formerId }: Identity, { key, text }: Reading): boolean {
+  #isUnchanged({ runId, formerId, flushMark }: MasterState, { key, text }: Reading): boolean {
     if (this.#latest === undefined || this.#needsStartup) return false;
-    const { identity, local } = this.#latest;
-    return runId === identity.runId && formerId === identity.formerId && key === local.key && text === local.text;
+    const { state, local } = this.#latest;
+    const isSameState = runId === state.runId && formerId === state.formerId && flushMark === state.flushMark;
+    return isSameState && key === local.key && text === local.text;
   }
 
-  async #compareAfterStartup(identity: Identity, local: Reading): Promise<Comparison> {
-    const comparison = await this.#compare(identity, local);
+  async #compareAfterStartup(state: MasterState, local: Reading): Promise<Comparison> {
+    const comparison = await this.#compare(state, local);
     const waitMs = this.#needsStartup && comparison.loss === undefined ? this.#startupWaitMs(comparison) : 0;
     if (waitMs > 0) {
       const startup = pause(waitMs, this.#closing);
@@ -123,28 +130,28 @@ export class Master {
     return final;
   }
 
-  #startupWaitMs({ identity: { runId, startedAtMs = -Infinity }, guardedSinceMs }: Comparison): number {
+  #startupWaitMs({ state: { runId, startedAtMs = -Infinity }, guardedSinceMs }: Comparison): number {
     const nowMs = this.#options.clock.monotonicMs();
     const server = { runId, uptimeMs: nowMs - startedAtMs, reachableMs: nowMs - guardedSinceMs };
     return startupWaitMs(server, CLUSTER_STARTUP_MS, this.#options);
   }
 
   /** Decides the last loss, and stores it in the local marker and then in the routed one. */
-  async #compare(identity: Identity, localBefore: Reading): Promise<Comparison> {
+  async #compare(state: MasterState, localBefore: Reading): Promise<Comparison> {
     const { markers } = this.#evidence;
-    const { evidence, routed } = await this.#evidence.readRest(identity, localBefore, this.#remembered);
+    const { evidence, routed } = await this.#evidence.readRest(state, localBefore, this.#remembered);
     const verdict = lastLoss(evidence);
     const localText = textFor(localBefore, evidence.master, verdict);
     const local = await markers.replace(localBefore, localText);
     // Another client has written it, or a flush has deleted it. The routed marker must not count that flush as recorded.
-    if (local.text !== localText && local.text !== localBefore.text) return await this.#compare(identity, local);
+    if (local.text !== localText && local.text !== localBefore.text) return await this.#compare(state, local);
     const isLocalStored = local.text === localText;
     if (isLocalStored) this.#remembered = local.sighting;
 
     const isRoutedStored = routed !== undefined && (await this.#storeRouted(routed, evidence.master, verdict));
     const created = [local, routed].map((each) => each?.sighting?.createdAtMs ?? evidence.nowMs);
     const comparison: Comparison = {
-      identity,
+      state: evidence.master,
       loss: verdict.loss,
       local,
       isStored: isLocalStored && isRoutedStored,
@@ -165,7 +172,7 @@ export class Master {
 
   async #compareAgain(previous: Comparison): Promise<Comparison> {
     const found = await this.#evidence.readMaster();
-    return found === undefined ? previous : await this.#compare(found.identity, found.local);
+    return found === undefined ? previous : await this.#compare(found.state, found.local);
   }
 
   #useSeal({ key, text }: Reading): void {
