@@ -9,7 +9,7 @@ const ENDINGS: Record<string, LossReason> = { x: "expired", s: "stolen", e: "evi
 
 /** The answer to every request while the recovery marker is missing or closed, or in a Cluster has changed. */
 export const CLOSED = "q";
-const MARKER_FIELDS = 10;
+const MARKER_FIELDS = 9;
 
 /** Tokens are times in microseconds, so a small integer is the reply to some other command. */
 const MIN_TOKEN = 1_000_000;

@@ -215,6 +215,8 @@ test("a new client waits for a young master, and then sees what an earlier clien
 
 test("a node that joins later gets a gate of its own, and no wait", async () => {
   const { master, cluster, client, stateOf } = createCluster();
+  // A known predecessor would make it a restart.
+  master.run_id = "0";
   const recovery = await client(assert.fail);
   const first = recovery.gateOf("a");
   assert.equal(recovery.gateOf("b"), first);

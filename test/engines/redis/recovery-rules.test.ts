@@ -16,7 +16,7 @@ const settings = (recoveryMs = 30_000) => ({ clock: new ManualClock(), prefix: "
 /** A reply of marker.lua from a server that has run for long. */
 function reply(changes = {}) {
   const open = { server: "a -", createdAt: 7, lossAt: 0, cause: "-", lossAgeMs: 0, closedMs: 0, ageMs: 9_000 };
-  return Object.values({ ...open, uptimeMs: 90_000, mayBeReplacement: "", refusal: "", ...changes }).map(String);
+  return Object.values({ ...open, uptimeMs: 90_000, refusal: "", ...changes }).map(String);
 }
 
 test("a check sends the previous reply, with its age when the command is written", async () => {
@@ -67,7 +67,7 @@ test("only a client's first check waits for a young server, and only if that has
   const [young, justReached] = [{ uptimeMs: 1_999 }, { uptimeMs: 5_000, ageMs: 1_999 }];
   assert.deepEqual([await checksOn(young), await checksOn({}, young)], [2, 2]);
   assert.equal(await checksOn({ ...young, cause: "restart" }), 1);
-  assert.deepEqual([await checksOn(justReached), await checksOn({ ...justReached, mayBeReplacement: 1 })], [1, 2]);
+  assert.deepEqual([await checksOn({ ...justReached, ageMs: 2_000 }), await checksOn(justReached)], [1, 2]);
 });
 
 const claim = (requestId, isDoubtful = false) => ({
@@ -273,12 +273,6 @@ test("a check during a roll call does not cover the time after its deadline", as
   const { recovery, connection, gate, clock } = createServer(CLOSED);
   await recovery.checkConnection(connection);
   assert.deepEqual([gate.covers(clock.monotonicMs() + 398), gate.covers(clock.monotonicMs() + 399)], [true, false]);
-});
-
-test("nor does a check in the call's last millisecond", async () => {
-  const { recovery, connection, gate, clock } = createServer({ ...CLOSED, closedMs: 1 });
-  await recovery.checkConnection(connection);
-  assert.equal(gate.covers(clock.monotonicMs()), false);
 });
 
 test("nor does a check in its last millisecond", async () => {

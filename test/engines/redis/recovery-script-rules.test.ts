@@ -177,7 +177,7 @@ for (const [what, [situation, expected]] of Object.entries(TRANSITIONS))
 
 test("the reply describes the server, its last loss and the roll call", async () => {
   const { reply } = await check({ stored: { ...CALLING, ...failover(900) } });
-  assert.deepEqual(reply, ["a -", micros(990), micros(900), "failover", "100500", "19500", "10500", "500000", "", ""]);
+  assert.deepEqual(reply, ["a -", micros(990), micros(900), "failover", "100500", "19500", "10500", "500000", ""]);
   assert.equal((await check({ stored: {} })).reply[5], "0");
   assert.equal((await check({ stored: {}, uptime: null })).reply[7], "1000500");
 });
@@ -189,13 +189,6 @@ test("only an unanswered roll call is reported as a flush", async () => {
   assert.deepEqual(causes, ["flush", "failover", "restart"]);
 });
 
-test("a server may be a replacement while it is younger than recoveryMs and has not been flushed", async () => {
-  const flags = [];
-  for (const situation of [{ uptime: 30 }, { uptime: 31 }, { uptime: 30, isFlushed: true }, { uptime: null }])
-    flags.push((await check(situation)).reply[8]);
-  assert.deepEqual(flags, ["1", "", "", ""]);
-});
-
 test("a replica and a marker of another format are refused", async () => {
   await assert.rejects(check({ replies: { "INFO replication": "role:slave" } }), /READONLY/);
   await assert.rejects(check({ stored: { answers: "and more" } }), /HOLDFAST_UNKNOWN_FORMAT/);
@@ -204,8 +197,8 @@ test("a replica and a marker of another format are refused", async () => {
 test("a refused write is reported and calls no roll, and an unchanged marker is not written", async () => {
   const replies = { SET: false, ...subscribers(1) };
   const { reply } = await check({ replies });
-  assert.deepEqual([reply[5], reply[9]], ["0", "NOPERM"]);
-  assert.equal((await check({ stored: {}, replies })).reply[9], "");
+  assert.deepEqual([reply[5], reply[8]], ["0", "NOPERM"]);
+  assert.equal((await check({ stored: {}, replies })).reply[8], "");
 });
 
 test("both kinds of marker are written although memory is full", async (t) => {

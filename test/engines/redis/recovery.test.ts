@@ -49,6 +49,8 @@ describe("grants pause", { concurrency: true }, () => {
     await sleep(1_100);
     const next = await server(t, { backdated: false });
     await untilUptime(next, 4);
+    // A deploy script clears the cache.
+    await next.command("FLUSHALL");
     const connecting = locksOn(t, next);
     const hasMarker = async () => (await next.command("EXISTS", "holdfast:recovery-marker")) === 1;
     await eventually("it finds a new server", hasMarker);

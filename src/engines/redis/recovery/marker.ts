@@ -42,8 +42,6 @@ export interface MarkerState {
   readonly ageMs: number;
   /** A lower bound. */
   readonly uptimeMs: number;
-  /** Whether the server is younger than `recoveryMs`, and has not been in use before its marker was created. */
-  readonly mayBeReplacement: boolean;
   /** The error reply, if the server has refused to write the marker. */
   readonly refusal: string | undefined;
 }
@@ -102,8 +100,7 @@ export class Marker {
     const reply = await run(MARKER, [this.key], args).catch((error: unknown) =>
       Promise.reject(explainDenial(error, this.key)),
     );
-    const [server, createdAt, lossAt, cause, lossAgeMs, closedMs, ageMs, uptimeMs, mayBeReplacement, refusal] =
-      reply as Reply;
+    const [server, createdAt, lossAt, cause, lossAgeMs, closedMs, ageMs, uptimeMs, refusal] = reply as Reply;
     this.#known = { server, createdAt, lossAt, cause };
     this.#knownAtMs = sentAtMs;
     this.#createdAtMs = server.startsWith("-") || refusal ? undefined : sentAtMs - Number(ageMs);
@@ -117,7 +114,6 @@ export class Marker {
       closedUntilMs: closedMs === "0" ? undefined : sentAtMs + Number(closedMs) - 1,
       ageMs: Number(ageMs),
       uptimeMs: Number(uptimeMs),
-      mayBeReplacement: mayBeReplacement === "1",
       refusal: refusal || undefined,
     };
   }
@@ -136,8 +132,8 @@ export class Marker {
     return final;
   }
 
-  #startupWaitMs({ uptimeMs, ageMs, mayBeReplacement }: MarkerState): number {
-    const server = { runId: this.#known.server, uptimeMs, reachableMs: mayBeReplacement ? ageMs : Infinity };
+  #startupWaitMs({ uptimeMs, ageMs }: MarkerState): number {
+    const server = { runId: this.#known.server, uptimeMs, reachableMs: ageMs };
     return startupWaitMs(server, STARTUP_MS, { clock: this.#clock, recoveryMs: this.#recoveryMs });
   }
 }
@@ -161,4 +157,4 @@ export function through(redis: RedisClient, options: SendOptions): RunScript {
   return (script, keys, lateArgs) => sendAgain(() => redis.run(script, keys, [], { ...options, lateArgs }));
 }
 
-type Reply = [string, string, string, string, string, string, string, string, string, string];
+type Reply = [string, string, string, string, string, string, string, string, string];

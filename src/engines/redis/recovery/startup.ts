@@ -21,8 +21,8 @@ export interface NewServer {
 /** Enough for the masters of a Cluster. */
 const MAX_REMEMBERED_SERVERS = 100;
 /**
- * Since when the servers for which this process has waited have been reachable, by run id. A test suite that gives each
- * test its own prefix or database thus waits only once.
+ * Since when this process knows young servers to have been reachable, by run id. A test suite that flushes, or gives each
+ * test its own prefix or database, thus waits only once.
  */
 const firstContacts = new WeakMap<Clock, Map<string, number>>();
 
@@ -39,10 +39,9 @@ export function startupWaitMs(
   const contacts = firstContacts.get(clock) ?? new Map<string, number>();
   const reachableSinceMs = Math.min(nowMs - reachableMs, contacts.get(runId) ?? Infinity);
   const afterContactMs = Math.min(reachableSinceMs + startupMs - nowMs, recoveryMs - uptimeMs);
-  const waitMs = Math.max(0, startupMs - uptimeMs, afterContactMs);
   if (contacts.size > MAX_REMEMBERED_SERVERS) contacts.clear();
-  if (waitMs > 0) firstContacts.set(clock, contacts.set(runId, reachableSinceMs));
-  return waitMs;
+  if (uptimeMs < recoveryMs) firstContacts.set(clock, contacts.set(runId, reachableSinceMs));
+  return Math.max(0, startupMs - uptimeMs, afterContactMs);
 }
 
 /** Waits for the server and its other clients, which do not follow a test's clock. */

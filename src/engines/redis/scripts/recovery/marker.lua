@@ -8,7 +8,7 @@
 -- ARGV[8]   '1' to leave a flush to a later check, because the caller's subscription may be down
 -- ARGV[9]   the deadline of the roll call that the caller answers, or ''       ARGV[10]  a unique id of that answer
 -- Returns   the server, createdAt, lossAt, cause, and the ms since lossAt; the ms until a closed marker opens, and since it was
---           created; the ms for which the server has run; '1' if it may be an empty replacement; the error of a refused write, or ''
+--           created; the ms for which the server has run; the error of a refused write, or ''
 --
 -- The marker is one line of fields, separated by spaces. Times are microseconds of the server's clock.
 --   state       'open', or 'closed' during a roll call; request.lua and restore.lua read it
@@ -146,12 +146,10 @@ if not isPostponed then
 end
 
 local cause = marker.deadline == 0 and marker.lossAt == marker.createdAt and 'flush' or marker.cause
--- A server that has been flushed was in use.
-local mayBeReplacement = startedAt and now < startedAt + ARGV[6] * 1000 and not hasBeenFlushed()
 
 local function text(number) return string.format('%.0f', number) end
 return {
   runId .. ' ' .. formerId, text(marker.createdAt), text(marker.lossAt), cause, text(math.floor((now - marker.lossAt) / 1000)),
   text(marker.unanswered > 0 and math.ceil((marker.deadline - now) / 1000) or 0), text((now - marker.createdAt) / 1000),
-  text((now - (startedAt or 0)) / 1000), mayBeReplacement and '1' or '', refusal,
+  text((now - (startedAt or 0)) / 1000), refusal,
 }
