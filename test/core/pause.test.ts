@@ -207,7 +207,7 @@ for (const leftMs of [500, 0]) {
     const { clock, client, marker } = createServer(t);
     const { locks, gate } = await client();
     await locks.request("a", () => {});
-    await gate.verify(async (expectLoss) => void expectLoss(clock.monotonicMs() + leftMs));
+    await gate.verify(async (expectLoss) => expectLoss(clock.monotonicMs() + leftMs));
     assert.ok(gate.covers(clock.monotonicMs() + leftMs - 1));
     await clock.advance(leftMs);
     marker.lossAtMs = clock.monotonicMs();
