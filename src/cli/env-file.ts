@@ -15,6 +15,10 @@ import { isSameStore, refuseMovingPath, withoutLogin } from "./store-location.ts
 const OWN_VARIABLES = ["HOLDFAST_URL", "HOLDFAST_LABEL", "HOLDFAST_IMPORT"];
 const FILE_OPTIONS = ["store-env", "env-file"] as const;
 const NOT_UTF8 = "is not valid UTF-8. Save the file as UTF-8.";
+const QUOTING_ADVICE =
+  "Put the value in single quotes, in double quotes if it has an apostrophe, or in backticks if it has both kinds.";
+/** A value whose quote does not occur inside it, except after a backslash. */
+const WELL_QUOTED = /^(["'`])(?:\\\1|(?!\1).)*\1\s*$/;
 
 type FileOption = (typeof FILE_OPTIONS)[number];
 type Variables = NodeJS.Dict<string>;
@@ -22,7 +26,7 @@ type Variables = NodeJS.Dict<string>;
 interface EnvFile {
   readonly path: string;
   readonly variables: Variables;
-  /** Whether an unquoted `#` ends the variable's value in the middle of a word. */
+  /** Whether a `#` that was not meant as a comment ends the variable's value. */
   readonly isCut: (name: string) => boolean;
   /** Whether an invisible character or an invalid byte makes the parser skip the variable. */
   readonly isObscured: (name: string) => boolean;
@@ -60,7 +64,7 @@ export function withheldVariables(): NodeJS.ProcessEnv {
 function valueProblem(file: EnvFile, name: string): string | undefined {
   const value = file.variables[name] ?? "";
   if (file.isObscured(name)) return "has an invisible character or invalid UTF-8 before its =. Retype the line.";
-  if (file.isCut(name)) return "ends at an unquoted #. Put the value in single quotes, or a space before a comment.";
+  if (file.isCut(name)) return `ends at an unquoted #. ${QUOTING_ADVICE} Put a space before a comment.`;
   if (value.includes("${") && !file.isSingleQuoted(name)) {
     return "refers to another variable, which is not expanded. Write the complete value, or use single quotes for a literal ${…}.";
   }
@@ -121,16 +125,31 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
   // Node's `parseEnv` loses a variable after an indented line or a trailing blank, depending on its version.
   const { parse } = await import("dotenv");
   const variables = parse(text);
-  // The parser does not say how a value was written. That shows when NUL, which the text lacks, replaces the syntax.
+  // The parser does not say how a value was written. That shows when the syntax is escaped, or replaced by NUL.
   const withoutComments = parse(text.replaceAll(/(?<=\S)#/g, "\0"));
-  const withoutQuotes = parse(text.replaceAll("'", "\0"));
+  const escaped = parse(text.replaceAll(/[%#"'`]/g, (character) => `%${character.charCodeAt(0).toString(16)}`));
+  const lineOf = (name: string): string => decodeURIComponent(escaped[name] ?? "");
   return {
     path,
     variables: { ...parse(text.replaceAll(/[\p{Cf}\ufffd]/gu, "")), ...variables },
     isObscured: (name) => variables[name] === undefined,
-    isCut: (name) => withoutComments[name]?.startsWith(`${variables[name]}\0`) === true,
-    isSingleQuoted: (name) => withoutQuotes[name]?.startsWith("\0") === true && !variables[name]?.startsWith("'"),
+    isCut: (name) =>
+      withoutComments[name]?.startsWith(`${variables[name]}\0`) === true ||
+      isCutInQuotes(lineOf(name), variables[name] ?? ""),
+    isSingleQuoted: (name) => lineOf(name).startsWith("'") && !variables[name]?.startsWith("'"),
   };
+}
+
+/** A quote inside a quoted value exposes a `#`, as in `'it's#1'`. `line` is the text that follows the `=`. */
+function isCutInQuotes(line: string, value: string): boolean {
+  const [quote] = /^["'`]/.exec(line) ?? [];
+  const parts = line.split("#");
+  const partsInValue = value.split("#").length;
+  if (quote === undefined || parts.length <= partsInValue) return false;
+  const kept = parts.slice(0, partsInValue).join("#");
+  const isInWord = /\S$/.test(kept);
+  const isQuoteInComment = parts.slice(partsInValue).some((part) => part.includes(quote));
+  return WELL_QUOTED.test(kept) ? isInWord && isQuoteInComment : isInWord || isQuoteInComment;
 }
 
 function readEnvText(option: FileOption, path: string): string {

@@ -26,7 +26,12 @@ async function project(files) {
     const { code, stdout, stderr } = await holdfast(words, { cwd, env }).finished;
     return `${code} ${stdout}${stderr}`.trim();
   };
-  return { cwd, call };
+  const load = async (option, names, environment = {}) => {
+    const words = ["--url=memory:", ...names.map((name) => `--${option}=${join(cwd, name)}`)];
+    await applyEnvFiles(new Arguments(commandNamed("ls"), words), environment);
+    return environment;
+  };
+  return { cwd, call, load };
 }
 
 test("--env-file reaches the application's lock", async (t) => {
@@ -61,12 +66,7 @@ test("a value that would not arrive as written is refused by name, unless it is 
     "A=s3cret\xe9": /not valid UTF-8/,
   };
   const literal = "A='x#${B}='#note\nB=\"1#2\" # caf\xe9 ${C}\nC='\n${A}'";
-  const { cwd } = await project({ literal: Buffer.from(literal, "latin1"), later: "A=later" });
-  const load = async (option, files, environment = {}) => {
-    const words = ["--url=memory:", ...files.map((file) => `--${option}=${join(cwd, file)}`)];
-    await applyEnvFiles(new Arguments(commandNamed("ls"), words), environment);
-    return environment;
-  };
+  const { cwd, load } = await project({ literal: Buffer.from(literal, "latin1"), later: "A=later" });
   for (const [line, cause] of Object.entries(lines)) {
     writeFileSync(join(cwd, ".env"), `${line}\r\nHOLDFAST_LABEL${line.slice(1)}\r\n`, "latin1");
     const message = (name) => new RegExp(`^(?!.*s3cret)${name} in .*${cause.source}`);
@@ -80,6 +80,40 @@ test("a value that would not arrive as written is refused by name, unless it is 
   writeFileSync(join(cwd, ".env"), "\u200bA=1");
   await assert.rejects(load("env-file", [".env"]), { message: /^A in .*invisible character/ });
   assert.deepEqual(await load("env-file", ["literal"]), { A: "x#${B}=", B: "1#2", C: "\n${A}" });
+});
+
+test("a # that a quote inside a quoted value exposes is refused, and a comment is not", async () => {
+  const { cwd, load } = await project({});
+  const valueOf = async (written) => {
+    writeFileSync(join(cwd, ".env"), `A=${written}\r\nB='1'`);
+    return (await load("env-file", [".env"])).A;
+  };
+  for (const written of [
+    "it's#1",
+    "'it's#1'",
+    "'it's #1'",
+    "'it's#1",
+    "'a'#b'",
+    '"{"color":"#fff"}"',
+    '"{"border":"1px #fff"}"',
+    '"ab"cd#ef"',
+    '"a#b"c"',
+    "`a`b#c`",
+  ]) {
+    for (const end of ["", " # note"])
+      await assert.rejects(valueOf(written + end), { message: /unquoted #.*double quotes if it has an apos/ }, written);
+  }
+  for (const [written, value] of [
+    ['"abc"# comment', "abc"],
+    [`"it's#1"`, "it's#1"],
+    ['`it\'s "#1"`', `it's "#1"`],
+    [`'{"color":"#fff"}' # it's 100%`, '{"color":"#fff"}'],
+    ['"{"a":1}" # JSON', '{"a":1}'],
+    [String.raw`"a\"#b"#note`, String.raw`a\"#b`],
+    ['"a#1\nb#2" # two lines', "a#1\nb#2"],
+  ]) {
+    assert.equal(await valueOf(written), value);
+  }
 });
 
 test("--local works in a directory whose name has a semicolon", async () => {
