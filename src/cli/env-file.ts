@@ -28,7 +28,7 @@ interface EnvFile {
   readonly variables: Variables;
   /** Whether a `#` that was not meant as a comment ends the variable's value. */
   readonly isCut: (name: string) => boolean;
-  /** Whether an invisible character or an invalid byte makes the parser skip the variable. */
+  /** Whether an invisible character or an invalid byte makes the parser skip the variable's last assignment. */
   readonly isObscured: (name: string) => boolean;
   readonly isSingleQuoted: (name: string) => boolean;
 }
@@ -47,8 +47,10 @@ export async function applyEnvFiles(given: Arguments, environment: NodeJS.Proces
       if (environment[name] !== undefined || (option === "store-env" && !OWN_VARIABLES.includes(name))) continue;
       const isUnusedUrl = option === "store-env" && name === "HOLDFAST_URL" && hasStoreOption(given);
       const problem = isUnusedUrl ? undefined : valueProblem(file, name);
-      if (problem !== undefined)
-        throw new Failure(EXIT.config, `${name} in --${option} ${quoted(file.path)} ${problem}`);
+      if (problem !== undefined) {
+        const advice = OWN_VARIABLES.includes(name) ? "" : " To read only Holdfast's variables, use --store-env.";
+        throw new Failure(EXIT.config, `${name} in --${option} ${quoted(file.path)} ${problem}${advice}`);
+      }
       environment[name] = value;
       if (option === "store-env") withheld[name] = undefined;
     }
@@ -129,15 +131,22 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
   const withoutComments = parse(text.replaceAll(/(?<=\S)#/g, "\0"));
   const escaped = parse(text.replaceAll(/[%#"'`]/g, (character) => `%${character.charCodeAt(0).toString(16)}`));
   const lineOf = (name: string): string => decodeURIComponent(escaped[name] ?? "");
+  const withCleanNames = parse(text.replaceAll(/^[^=:\r\n]+/gm, withoutInvisible));
   return {
     path,
-    variables: { ...parse(text.replaceAll(/[\p{Cf}\ufffd]/gu, "")), ...variables },
-    isObscured: (name) => variables[name] === undefined,
+    variables: { ...withCleanNames, ...variables },
+    isObscured: (name) =>
+      variables[name] === undefined ||
+      withoutInvisible(variables[name]) !== withoutInvisible(withCleanNames[name] ?? ""),
     isCut: (name) =>
       withoutComments[name]?.startsWith(`${variables[name]}\0`) === true ||
       isCutInQuotes(lineOf(name), variables[name] ?? ""),
     isSingleQuoted: (name) => lineOf(name).startsWith("'") && !variables[name]?.startsWith("'"),
   };
+}
+
+function withoutInvisible(text: string): string {
+  return text.replaceAll(/[\p{Cf}\ufffd]/gu, "");
 }
 
 /** A quote inside a quoted value exposes a `#`, as in `'it's#1'`. `line` is the text that follows the `=`. */

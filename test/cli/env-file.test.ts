@@ -116,6 +116,18 @@ test("a # that a quote inside a quoted value exposes is refused, and a comment i
   }
 });
 
+test("an invisible character hides no later assignment, and remains in a value", async () => {
+  const { load } = await project({ hidden: "A=1\n\u200bA=2", kept: '\u200bA=1\nA=a \u200d\nB="b\n\u200dc"' });
+  await assert.rejects(load("env-file", ["hidden"]), { message: /^A in .*invisible character/ });
+  assert.deepEqual(await load("env-file", ["kept"]), { A: "a \u200d", B: "b\n\u200dc" });
+});
+
+test("--store-env is suggested only if it would skip the refused variable", async () => {
+  const { load } = await project({ other: 'MAIL="${APP}"', own: 'HOLDFAST_LABEL="${APP}"' });
+  await assert.rejects(load("env-file", ["other"]), { message: /^MAIL in .*use --store-env/ });
+  await assert.rejects(load("env-file", ["own"]), { message: /^HOLDFAST_LABEL in (?!.*--store-env)/ });
+});
+
 test("--local works in a directory whose name has a semicolon", async () => {
   const { cwd, call } = await project({});
   assert.equal(await call([...RUN, "--local"], { XDG_STATE_HOME: join(cwd, "a;b") }), "0 ran");
