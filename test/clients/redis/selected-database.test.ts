@@ -11,6 +11,7 @@ import { startSentinelRedis } from "../../../servers/redis-topologies.ts";
 import { REDIS_LOGIN, startRedis } from "../../../servers/redis.ts";
 import { redis } from "../../../src/engines/redis/index.ts";
 import { connect } from "../../../src/index.ts";
+import { startRelay } from "../../engines/redis/relay.ts";
 
 const users = { admin: "on >secret ~* &* +@all", plain: "on >secret ~* &* +@all -client" };
 const [server, group] = await Promise.all([startRedis({ users }), startSentinelRedis({ replicas: 1 })]);
@@ -18,6 +19,8 @@ after(() => Promise.all([server, group].map((each) => each.stop())));
 
 const IOREDIS = { "ioredis 6": Redis, "ioredis 5": Redis5 };
 const NODE_REDIS = { "redis 6": createClient, "redis 5": createClient5, "redis 4": createClient4 };
+const SENTINELS = group.sentinels.map(({ port }) => ({ host: "127.0.0.1", port }));
+const BY_SENTINELS = { sentinels: SENTINELS, name: group.masterName, ...REDIS_LOGIN };
 const urlOf = (user, database) => `redis://${user}:secret@127.0.0.1:${server.port}/${database}`;
 
 function closedWith(t, client) {
@@ -62,10 +65,32 @@ describe("each driver", { concurrency: 3 }, () => {
     }
 
     test(`${name}: SELECT through Sentinels`, async (t) => {
-      const sentinels = group.sentinels.map(({ port }) => ({ host: "127.0.0.1", port }));
-      const client = closedWith(t, new Client({ sentinels, name: group.masterName, ...REDIS_LOGIN }));
+      const client = closedWith(t, new Client(BY_SENTINELS));
       await client.call("SELECT", "5");
       await assertLocksIn(t, client, 5, group.master);
+    });
+
+    test(`${name}: a Sentinel client without an offline queue is reconnecting`, async (t) => {
+      const options = { ...BY_SENTINELS, db: 2, enableOfflineQueue: false, retryStrategy: () => 600_000 };
+      const client = closedWith(t, new Client(options));
+      await once(client, "ready");
+      await client.select(3);
+      client.disconnect(true);
+      await once(client, "reconnecting");
+      await assertLocksIn(t, client, 3, group.master);
+    });
+
+    test(`${name}: a client with a queued SELECT waits for a frozen Sentinel`, async (t) => {
+      const relay = await startRelay(t, group.sentinels[0].port);
+      const sentinels = [{ host: "127.0.0.1", port: Number(new URL(relay.url).port) }];
+      const isFrozen = Promise.withResolvers();
+      relay.editCommand = () => isFrozen.resolve(relay.silence());
+      const client = closedWith(t, new Client({ ...BY_SENTINELS, sentinels }));
+      client.call("SELECT", "5").catch(() => {});
+      await isFrozen.promise;
+      relay.editCommand = () => {};
+      await assertLocksIn(t, client, 5, group.master);
+      assert.equal(client.status, "connecting");
     });
 
     test(`${name}: without CLIENT INFO, select() is confirmed and a raw SELECT is refused`, async (t) => {

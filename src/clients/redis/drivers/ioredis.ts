@@ -61,8 +61,14 @@ type Details = {
   readonly startupNodes?: readonly (string | number | Partial<HostPort>)[];
   readonly stream?: ResettableSocket & { cork?(): void; uncork?(): void; ref?(): void; unref?(): void };
   readonly connector?: { readonly stream?: { on?(event: "error", listener: () => void): unknown } };
-  readonly commandQueue?: { readonly length: number };
+  readonly commandQueue?: CommandQueue;
+  readonly offlineQueue?: CommandQueue;
 };
+
+interface CommandQueue {
+  readonly length: number;
+  toArray(): readonly { readonly command: { readonly name: string; readonly args: readonly unknown[] } }[];
+}
 
 interface SentinelOptions {
   readonly sentinels?: readonly Partial<HostPort & { family: number }>[] | null;
@@ -146,7 +152,8 @@ function applicationClientOf(client: IoredisClient & Details, prefix: string): A
     address: sentinels ? `the master ${name}` : (path ?? `${host}:${port}`),
     prefix,
     assumed: () => recordedDatabase(client),
-    isUnused: () => client.status === "wait",
+    upcoming: () =>
+      ["ready", "end"].includes(client.status) ? undefined : (pendingSelect(client) ?? recordedDatabase(client)),
     isClosed: () => client.status === "end",
     isSubscriber: () => Boolean(client.condition?.subscriber),
     send: (command) => client.call(...command),
@@ -156,6 +163,13 @@ function applicationClientOf(client: IoredisClient & Details, prefix: string): A
 /** The driver records only a command named "select" in lower case, and so misses `call("SELECT")`. */
 function recordedDatabase({ prevCondition, condition, options }: Details): number {
   return (prevCondition ?? condition)?.select ?? options.db ?? 0;
+}
+
+/** The database of the last SELECT that the server has not answered yet. */
+function pendingSelect({ commandQueue, offlineQueue }: Details): number | undefined {
+  const pending = [commandQueue, offlineQueue].flatMap((queue) => queue?.toArray() ?? []);
+  const last = pending.findLast(({ command }) => command.name.toLowerCase() === "select");
+  return last && Number(last.command.args[0]);
 }
 
 /** Starts a lazy client, as its first command would. */

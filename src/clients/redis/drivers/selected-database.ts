@@ -25,11 +25,17 @@ export interface ApplicationClient {
   readonly prefix: string;
   /** The database according to the driver. */
   readonly assumed: () => number;
-  /** Whether it connects lazily and has had no command yet, so that it cannot have selected anything. */
-  readonly isUnused?: () => boolean;
+  /** The database that its next connection will use. Undefined if it is connected or closed. */
+  readonly upcoming?: () => number | undefined;
   readonly isClosed: () => boolean;
   readonly isSubscriber: () => boolean;
   readonly send: Connection["send"];
+}
+
+/** The result of a lookup, and what the driver assumed at that time. */
+interface Found {
+  readonly database: number;
+  readonly assumed: number;
 }
 
 /** Opens connections to the database of the application's client, which it determines once. */
@@ -37,8 +43,7 @@ export class SelectedDatabase {
   readonly #client: ApplicationClient;
   readonly #settings: SourceSettings;
   #lookup: Promise<void> | undefined;
-  /** The result, and what the driver assumed at that time. */
-  #found: { readonly database: number; readonly assumed: number } | undefined;
+  #found: Found | undefined;
 
   constructor(client: ApplicationClient, settings: SourceSettings) {
     this.#client = client;
@@ -58,21 +63,30 @@ export class SelectedDatabase {
     return new DeferredConnection(async (adopt) => {
       // Another attempt may fail for a reason of its own, such as its deadline.
       while (this.#lookup !== undefined) await this.#lookup.catch(() => {});
-      // A command would connect it, and it would then keep the process alive.
-      if (this.#client.isUnused?.()) this.#found = { database: this.current, assumed: this.current };
+      this.#found ??= this.#withoutAsking();
       if (this.#found !== undefined) return await adopt(open());
       this.#lookup = this.#lookUp(open, adopt).finally(() => (this.#lookup = undefined));
       return await this.#lookup;
     });
   }
 
+  /** A client without a connection would refuse a command or delay it. A lazy one would connect, and stay open. */
+  #withoutAsking(): Found | undefined {
+    const database = this.#client.upcoming?.();
+    return database === undefined ? undefined : { database, assumed: this.#client.assumed() };
+  }
+
   /** Keeps its connection if the driver was right, because the server may have no room for another. */
   async #lookUp(open: () => Connection, adopt: Adopt): Promise<void> {
     const assumed = this.#client.assumed();
     const { own, hasClientInfo } = await this.#connect(open, adopt);
-    const reported = hasClientInfo ? databaseIn(await this.#ask(CLIENT_INFO)) : undefined;
-    if (reported === undefined) await this.#requireSameDatabase(own);
-    this.#found = { database: reported ?? assumed, assumed };
+    // The client may have lost its connection in the meantime.
+    this.#found = this.#withoutAsking();
+    if (this.#found === undefined) {
+      const reported = hasClientInfo ? databaseIn(await this.#ask(CLIENT_INFO)) : undefined;
+      if (reported === undefined) await this.#requireSameDatabase(own);
+      this.#found = { database: reported ?? assumed, assumed };
+    }
     if (this.current !== assumed) await adopt(open());
   }
 
