@@ -109,6 +109,15 @@ describe("each driver", { concurrency: 3 }, () => {
       await assertRefused(client, "is a subscriber");
     });
 
+    for (const user of Object.keys(users)) {
+      test(`${name}: an open transaction of ${user} is refused after one command`, async (t) => {
+        const client = closedWith(t, new Client(urlOf(user, 0)));
+        await client.multi({ pipeline: false });
+        await assertRefused(client, "is in a transaction");
+        assert.equal((await client.exec()).length, 1);
+      });
+    }
+
     test(`${name}: a closed client is refused`, async () => {
       const client = new Client(server.url);
       await Promise.all([client.ping(), client.quit(), once(client, "end")]);
@@ -131,6 +140,13 @@ describe("each driver", { concurrency: 3 }, () => {
       const client = await open(t, { RESP: 2 });
       await client.subscribe("news", () => {});
       await assertRefused(client, "is a subscriber");
+    });
+
+    test(`${name}: an open transaction is refused after one command`, async (t) => {
+      const client = await open(t);
+      await client.sendCommand(["MULTI"]);
+      await assertRefused(client, "is in a transaction");
+      assert.equal((await client.sendCommand(["EXEC"])).length, 1);
     });
 
     if (create === createClient4) continue;

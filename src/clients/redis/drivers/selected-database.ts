@@ -130,14 +130,19 @@ export class SelectedDatabase {
       throw new ConfigError(
         problem("is closed", "Connect the lock manager before you close the client, or use a URL."),
       );
+    let reply: unknown;
     try {
       const silence = problem("does not reply, as during a blocking command such as BLPOP");
-      return await this.#inTime(client.send(command), silence);
+      reply = await this.#inTime(client.send(command), silence);
     } catch (error) {
       // Only a subscriber in RESP3 accepts other commands.
       const isRefused = client.isSubscriber() && !(error instanceof RedisOutcomeUnknownError);
       throw isRefused ? new ConfigError(problem("is a subscriber")) : error;
     }
+    // Neither driver records an open MULTI, so this reply is the first sign of it.
+    if (String(reply) !== "QUEUED") return reply;
+    const advice = "Its EXEC will return an extra reply. Connect before MULTI, or pass another client or a URL.";
+    throw new ConfigError(problem("is in a transaction", advice));
   }
 
   /** Ends before the connection attempt does, whose error could not name the cause. */
