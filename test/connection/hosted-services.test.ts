@@ -73,13 +73,22 @@ async function clusterBehindRelay(t) {
 }
 
 // A transcript in ksmin23/my-aws-cdk-examples, elasticache-serverless/serverless-redis-cluster/README.md, has run_id:0.
+function zeroRunId(data) {
+  const at = data.indexOf("run_id:");
+  if (at >= 0) data.write(`run_id:0\r\n#${"-".repeat(36)}`, at);
+}
+
 test("doctor promises no pause on ElastiCache Serverless", async (t) => {
   const relay = await clusterBehindRelay(t);
-  relay.editReply = (data) => {
-    const at = data.indexOf("run_id:");
-    if (at >= 0) data.write(`run_id:0\r\n#${"-".repeat(36)}`, at);
-  };
+  relay.editReply = zeroRunId;
   await assertNoPausePromised(relay.url, /not guarded.*no run_id/);
+});
+
+test("Redlock refuses nodes whose run_id is zero", async (t) => {
+  const relays = await Promise.all([1, 2, 3].map(async () => startRelay(t, (await server(t)).port)));
+  for (const relay of relays) relay.editReply = zeroRunId;
+  const opened = connect(`redlock:${relays.map(({ url }) => url).join()}`).then((locks) => locks.close());
+  await assert.rejects(opened, { code: "CONFIG", message: /no run_id in INFO, or only zeros/ });
 });
 
 // redis.io/docs/latest/commands/info: Redis Cloud and Redis Enterprise do not support INFO in scripts.

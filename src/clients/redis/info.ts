@@ -9,3 +9,13 @@ export function parseInfo(text: string): ServerInfo {
       .map((line) => [line.slice(0, line.indexOf(":")), line.slice(line.indexOf(":") + 1)]),
   );
 }
+
+/** Undefined if the server hides it. Some services report zeros. */
+export function runIdOf(info: ServerInfo): string | undefined {
+  return nonZeroId(info.get("run_id"));
+}
+
+/** An ID of zeros identifies nothing. */
+export function nonZeroId(id: string | undefined): string | undefined {
+  return id !== undefined && /[^0]/.test(id) ? id : undefined;
+}

@@ -6,7 +6,7 @@ import { Batcher } from "../../core/lease/batcher.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
-import { parseInfo } from "../../clients/redis/info.ts";
+import { parseInfo, runIdOf } from "../../clients/redis/info.ts";
 import type { OpenSource } from "../../clients/redis/open.ts";
 import { RedisReplyError, replyCode, UnexpectedReplyError } from "../../clients/redis/errors.ts";
 import { newRequestId } from "../../core/contract/name.ts";
@@ -261,7 +261,7 @@ export class RedlockNode {
     if (!isTime(time) || !isRecord(record)) throw new UnexpectedReplyError();
     this.#sampleClock(sentMs, ...time, this.#parts.clock.monotonicMs());
     const server = parseInfo(String(info));
-    this.#run = server.get("run_id") ?? "";
+    this.#run = runIdOf(server) ?? "";
     this.#record = recordOf(record);
     this.#isOutdated = false;
     this.#voteKey = undefined;

@@ -1,12 +1,12 @@
 /** Which losses of locks the recovery marker guards against on this deployment. */
 import { readFileSync } from "node:fs";
-import { createScript, type RedisClient, replyCode } from "../../../clients/redis/index.ts";
+import { createScript, type RedisClient, replyCode, runIdOf } from "../../../clients/redis/index.ts";
 import { broken, type Finding, good } from "../../../core/diagnostics/finding.ts";
 import { type Guard, judgePause, judgeRecovery, paused } from "../../../core/diagnostics/recovery-findings.ts";
 import { RECOVERY_MARKER } from "../keys.ts";
 import type { RedisStoreOptions } from "../options.ts";
 import { Marker, type MarkerState, through, unlessMoved } from "../recovery/marker.ts";
-import { MasterEvidence, routedKeyOf, runIdOf } from "../recovery/master-evidence.ts";
+import { MasterEvidence, routedKeyOf } from "../recovery/master-evidence.ts";
 import { lastLoss } from "../recovery/master-loss.ts";
 import { Master } from "../recovery/master.ts";
 import { STARTUP_MS } from "../recovery/startup.ts";

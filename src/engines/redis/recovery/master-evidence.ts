@@ -1,9 +1,11 @@
 /** Collects what a Cluster knows about the losses of one master: the master's own report, and its two markers. */
 import {
   isUnavailableCommand,
+  nonZeroId,
   parseInfo,
   type RedisClient,
   RedisReplyError,
+  runIdOf,
   sendAgain,
   type ServerInfo,
 } from "../../../clients/redis/index.ts";
@@ -61,7 +63,7 @@ export class MasterEvidence {
     const uptime = server.get("uptime_in_seconds");
     // The server subtracts two times in whole seconds, so it may have run for a second less.
     const startedAtMs = uptime && this.#clock.monotonicMs() - Math.max(0, Number(uptime) - 1) * 1_000;
-    const formerId = nonZero(replication.get("master_replid2")) ?? NO_FORMER_ID;
+    const formerId = nonZeroId(replication.get("master_replid2")) ?? NO_FORMER_ID;
     const state = { runId, formerId, flushMark: flushMarkOf(statistics), startedAtMs: startedAtMs || undefined };
     return { state, local: await reading };
   }
@@ -126,15 +128,6 @@ export class MasterEvidence {
 /** It is named after the node ID, so resharding neither loses the marker nor attributes it to another master. */
 export function routedKeyOf(redis: RedisClient, prefix: string, address: string): string {
   return `${prefix}${RECOVERY_MARKER}:${redis.nodeIdOf(address)}`;
-}
-
-/** Undefined if the server hides it. Some services report zeros. */
-export function runIdOf(info: ServerInfo): string | undefined {
-  return nonZero(info.get("run_id"));
-}
-
-function nonZero(id: string | undefined): string | undefined {
-  return id !== undefined && /[^0]/.test(id) ? id : undefined;
 }
 
 /** The duration of the flushes tells two equal counts apart if the statistics have been reset in between. */

@@ -2,7 +2,7 @@
 import { type Finding, refusalFor, unsafe } from "../../../core/diagnostics/finding.ts";
 import { ConfigError } from "../../../runtime/errors.ts";
 import { temporaryError } from "../../../runtime/temporary-condition.ts";
-import type { ServerInfo } from "../../../clients/redis/info.ts";
+import { runIdOf, type ServerInfo } from "../../../clients/redis/info.ts";
 import type { NodeRecord } from "./node-view.ts";
 import { FORMAT } from "../scripts.ts";
 import type { Settings } from "../options.ts";
@@ -21,8 +21,10 @@ export function settingsProblem(address: string, info: ServerInfo, { accepted }:
   }
   const eviction = refusalFor(judgeEviction(address, info), accepted);
   if (eviction !== undefined) return new ConfigError(eviction);
-  if (info.get("run_id")) return undefined;
-  return new ConfigError(`${address} does not report run_id in INFO, which Redlock requires to detect restarts`);
+  if (runIdOf(info) !== undefined) return undefined;
+  return new ConfigError(
+    `${address} reports no run_id in INFO, or only zeros. Redlock requires it to detect restarts, so use another server.`,
+  );
 }
 
 export function judgeEviction(address: string, info: ServerInfo): Finding[] {
