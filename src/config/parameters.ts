@@ -2,7 +2,7 @@
 import leven from "leven";
 import { ConfigError } from "../runtime/errors.ts";
 import type { OptionTable } from "./option-table.ts";
-import { refuseStrayCharacters } from "./stray-characters.ts";
+import { NAME_PARAMETERS, refuseStrayCharacters } from "./stray-characters.ts";
 
 export const ENCODING_ADVICE = "In a user name or password, write / ? # @ % & as %2F %3F %23 %40 %25 %26.";
 
@@ -11,8 +11,6 @@ export const PASSWORD_ADVICE = "a password in a URL must be percent-encoded, wit
 
 /** The last value of any other repeated parameter applies, as it does in the drivers. */
 const UNREPEATABLE = /^(tls|ssl|ssl[-_]?mode|host|port|db|dbname|database)$/i;
-/** Any value of these is valid, so the server cannot notice a damaged one. */
-const NAMES = /^(prefix|keyPrefix|holdfastSchema|root|database|dbName|ttlAttribute)$/i;
 const CONCERNS_TLS = /ssl|tls|secure|encrypt|cert|verif/i;
 
 export class UrlParameters extends Map<string, string> {
@@ -27,7 +25,7 @@ export class UrlParameters extends Map<string, string> {
     const lastAt = written.findLastIndex((text) => text.includes("@"));
     const firstPassword = entries.findIndex(([name]) => /password/i.test(name));
     for (const [index, [name, value]] of entries.entries()) {
-      if (NAMES.test(name)) refuseStrayCharacters(name, written[index]?.replace(/^[^=]*=?/, "") ?? "");
+      if (NAME_PARAMETERS.test(name)) refuseStrayCharacters(name, written[index]?.replace(/^[^=]*=?/, "") ?? "");
       const earlier = this.get(name);
       if (UNREPEATABLE.test(name) && (earlier ?? value) !== value) {
         throw new ConfigError(`${name} appears in the URL with different values. Remove all but one.`);

@@ -6,6 +6,7 @@ import { ConfigError } from "../runtime/errors.ts";
 import { hideSecret } from "../runtime/secrets.ts";
 import { hasHostsInParameters, hasHostsInPath } from "./misplaced-hosts.ts";
 import { ENCODING_ADVICE, UrlParameters } from "./parameters.ts";
+import { refuseEncodedStrayCharacters } from "./stray-characters.ts";
 
 export interface HostPort {
   /** An IPv6 address has no brackets. */
@@ -46,7 +47,7 @@ export function missingUrl(received: string): ConfigError {
   return new ConfigError(`the URL of the store is missing; received ${received}. ${advice}`);
 }
 
-/** The URL as a string, without the surrounding whitespace that .env files and secret files add. */
+/** The URL as a string, without the surrounding whitespace that .env files and secret files add. Throws `ConfigError`. */
 export function urlText(url: unknown): string {
   if (!isUrl(url)) throw new ConfigError(`the URL must be a string or a URL object; received ${typeof url}`);
   const text = String(url).trim();
@@ -56,6 +57,7 @@ export function urlText(url: unknown): string {
       `the URL must not be enclosed in quotes (${text[0]}). Remove them: some tools, such as docker --env-file, keep quotes as part of the value.`,
     );
   }
+  if (typeof url !== "string") refuseEncodedStrayCharacters(url);
   return text;
 }
 

@@ -109,6 +109,13 @@ test("a stray character in a name that selects the locks is refused, unless it i
       const message = new RegExp(`contains .*other locks.*write it as ${escape} `);
       await assert.rejects(engineForUrl(`${start}${stray}b`), { code: "CONFIG", message }, start + stray);
     }
+    // The URL parser removes a tab.
+    for (const stray of strays.replace("\t", "")) {
+      const open = (written) => engineForUrl(new URL(`${start}${written}b`));
+      await assert.rejects(open(stray), { code: "CONFIG", message: /other locks/ }, start + stray);
+      await assert.rejects(open(stray === "'" ? "%27" : encodeURIComponent(stray)), { message: /pass a string/ });
+    }
+    await engineForUrl(new URL(`${start}é`));
     for (const end of ";,") await assert.rejects(engineForUrl(start + end), { code: "CONFIG" }, start + end);
     await engineForUrl(`${start}%3B%E2%80%8Bé`);
   }
@@ -117,6 +124,8 @@ test("a stray character in a name that selects the locks is refused, unless it i
   assert.equal(zookeeperSettings({ url: "zookeeper://h/a%3B%27" }).root, "/a;'");
   assert.equal(parseSqliteUrl(String.raw`sqlite:C:\Bob's app\a%3B.db`).path, String.raw`C:\Bob's app\a;.db`);
   redis({ url: `redis://:p;"'@h?password=p;"'`, prefix: "a;" });
+  assert.throws(() => redis({ url: new URL('redis://h?prefix=a"') }), { message: /pass a string/ });
+  await engineForUrl(new URL('redlock:redis://a?keyPrefix=a,redis://:p"@b?keyPrefix=a,redis://c?keyPrefix=a'));
 });
 
 test("the URL that prisma dev has printed is accepted", async () => {
