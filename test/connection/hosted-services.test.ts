@@ -1,6 +1,7 @@
 /** Local servers that imitate what hosted services report. Each test names the source of its behavior. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Redis } from "ioredis";
 import { eventually } from "../../engine-kit/expect.ts";
 import { startPostgres } from "../../servers/postgres.ts";
 import { TRIGGER_LOG } from "../../src/core/contract/markers.ts";
@@ -8,7 +9,7 @@ import { connect, describeJob, diagnose, scheduleJob, triggerJob } from "../../s
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 import { VOLATILE } from "../engines/redis/eviction-stage.ts";
 import { startRelay } from "../engines/redis/relay.ts";
-import { oneNodeCluster, server, storeOn } from "../engines/redis/stage.ts";
+import { locksOn, oneNodeCluster, server, storeOn } from "../engines/redis/stage.ts";
 
 /** Schedules a job on a lazy manager, which learns of its service only afterwards, and triggers it. */
 async function trigger(url, name) {
@@ -89,6 +90,24 @@ test("Redlock refuses nodes whose run_id is zero", async (t) => {
   for (const relay of relays) relay.editReply = zeroRunId;
   const opened = connect(`redlock:${relays.map(({ url }) => url).join()}`).then((locks) => locks.close());
   await assert.rejects(opened, { code: "CONFIG", message: /no run_id in INFO, or only zeros/ });
+});
+
+test("an endpoint without a subscription may be a sharding proxy if its run_id is zero", async (t) => {
+  const sendsTwoKeys = async (editReply) => {
+    const own = await server(t);
+    const relay = Object.assign(await startRelay(t, own.port), { editReply });
+    const admin = new Redis(own.adminUrl);
+    t.after(() => admin.disconnect());
+    await eventually(30_000, "no other client", async () => (await admin.info()).includes("connected_clients:1\r"));
+    // There is room for commands, but not for the subscription.
+    await admin.config("SET", "maxclients", 2);
+    let locks;
+    const join = () => locksOn(t, relay.url).catch(() => undefined);
+    await eventually(30_000, "a connection", async () => (locks = await join()) !== undefined);
+    await locks.acquire("a");
+    return /\{a\}\r\n\$\d+\r\nholdfast:recovery-marker/.test(relay.sent);
+  };
+  assert.deepEqual(await Promise.all([sendsTwoKeys(() => {}), sendsTwoKeys(zeroRunId)]), [true, false]);
 });
 
 // redis.io/docs/latest/commands/info: Redis Cloud and Redis Enterprise do not support INFO in scripts.

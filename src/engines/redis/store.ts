@@ -4,7 +4,7 @@
  */
 import type { AcceptedRisks } from "../../config/accept.ts";
 import { withTriggerPoll } from "../../config/trigger-poll.ts";
-import { PRIORITY, type RedisClient } from "../../clients/redis/index.ts";
+import { PRIORITY, type RedisClient, runIdOf } from "../../clients/redis/index.ts";
 import type { InspectOptions, OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type {
   Answer,
@@ -291,7 +291,7 @@ export class RedisStore implements LeaseStore {
     const { findings, isSharded } = server;
     refuseUnsafe(findings, this.#options.accepted);
     // A server that identifies itself and accepts PUBLISH is no proxy, even if its first SUBSCRIBE has failed.
-    const isServer = wakeups.obstacle === undefined && server.masters.every(({ info }) => info.has("run_id"));
+    const isServer = wakeups.obstacle === undefined && server.masters.every(({ info }) => runIdOf(info) !== undefined);
     const sealOf = (key: string): readonly string[] => recovery?.sealOf(key) ?? [];
     const topology = { isSharded, mayBeProxy: () => !isServer && wakeups.mayBeProxy, sealOf };
     const runner = new ScriptRunner(redis, this.#options, events, topology, () => wakeups.canary);
