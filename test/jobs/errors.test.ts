@@ -61,15 +61,18 @@ test(
   async () => {
     const script = "echo denied >&2; exit 2";
     const wrapped = (cause) => Promise.reject(new Error(`backup: ${cause.message}`, { cause }));
+    const copied = ({ message }) => Promise.reject(new Error(`backup: ${message}`));
     for (const secret of ["-pSECRET", "key\nSECRET"]) {
       const [words, line] = [["-c", script, secret], `sh -c '${script}' '${secret}'`];
       for (const [work, expected] of [
         [() => promisify(execFile)("sh", words), "Command failed: sh *** denied"],
         [() => promisify(exec)(line), "Command failed: sh *** denied"],
+        [() => new Promise((_, reject) => execFile("sh", words, reject)), "Command failed: sh *** denied"],
         [() => execFileSync("sh", words, { stdio: "pipe" }), "Command failed: sh *** denied"],
         [() => execSync(line, { stdio: "ignore" }), "Command failed: sh ***"],
         [() => execSync(`KEY=SECRET ${line}`, { stdio: "pipe", encoding: "utf8" }), "Command failed: *** denied"],
         [() => promisify(exec)(line).catch(wrapped), "backup: Command failed: sh *** denied"],
+        [() => promisify(execFile)("sh", words).catch(copied), "backup: Command failed: sh ***"],
       ])
         assert.equal(await storedMessage(work), expected);
     }
@@ -81,11 +84,28 @@ test("the arguments are also omitted from a report of execa, or a copied one", a
     "Command failed",
     "Command failed with exit code 2",
     "Command failed with ENOENT",
+    "Command's stdout was larger than 100 characters",
     "Command timed out after 5000 milliseconds",
     "Command was killed with SIGTERM (Termination)",
   ]) {
-    const work = () => Promise.reject(new Error(`${report}: mysqldump -pSECRET\n\ndenied`));
-    assert.equal(await storedMessage(work), `${report}: mysqldump *** denied`);
+    const commands = { command: "mysqldump -pSECRET WORD", escapedCommand: "mysqldump '-pSECRET WORD'" };
+    const error = Object.assign(new Error(`${report}: ${commands.escapedCommand}\n\ndenied`), commands);
+    assert.equal(await storedMessage(() => Promise.reject(error)), `${report}: mysqldump *** denied`);
+    assert.equal(await storedMessage(() => Promise.reject(new Error(error.message))), `${report}: mysqldump ***`);
+  }
+});
+
+test("the arguments are omitted from a thrown value that is no error", async () => {
+  const message = "Command failed: mysqldump -pSECRET \\\n--key SECRET\ndenied";
+  for (const value of [
+    message,
+    `error:\n${message}`,
+    { code: 2, message },
+    [new Error(message)],
+    { cmd: "mysqldump -pSECRET" },
+  ]) {
+    const stored = await storedMessage(() => Promise.reject(value));
+    assert.deepEqual([stored.includes("mysqldump ***"), stored.includes("SECRET")], [true, false], stored);
   }
 });
 

@@ -3,7 +3,7 @@ import { inspect, types } from "node:util";
 import { printable } from "../../runtime/errors.ts";
 import { withoutSecrets } from "../../runtime/secrets.ts";
 import type { JobError } from "../job.ts";
-import { withoutArguments } from "./command-line.ts";
+import { withoutArguments, withoutCommands } from "./command-line.ts";
 
 const MAX_NAME_LENGTH = 40;
 const MAX_MESSAGE_LENGTH = 200;
@@ -41,7 +41,8 @@ export function errorOf(error: unknown): JobError | undefined {
  * the errors within it, because users wrap an error to keep its message out of the store.
  */
 function reasonOf(error: unknown, depth = 0): string {
-  if (!isError(error) || typeof error.message !== "string") return inspect(error, { depth: 0 });
+  if (!isError(error) || typeof error.message !== "string")
+    return withoutArguments(inspect(withoutCommands(error), { depth: 0 }));
   if (error.message !== "") return withoutArguments(error.message, error);
   // Node.js has one of `errors` for each address of a host. Sequelize keeps the driver's error in `original`.
   const { errors, original, cause = original, code } = error as Error & Record<string, unknown>;
