@@ -150,6 +150,47 @@ test("an interval stays on every replica with a shared lock or a second method, 
   assert.equal(calls.map(({ key }) => key).join(" "), "shared outer inner once polled shared outer inner once");
 });
 
+test("a minimum hold that exceeds the interval still spaces the runs", async (t) => {
+  let nowMs = Date.parse("2027-03-01T00:01:00Z");
+  t.mock.method(systemClock, "wallMs", () => nowMs);
+  const calls = [];
+  const methods = {
+    longer: [Interval(HOUR), Lock("longer", { ifAvailable: true, minHoldMs: 3 * HOUR })],
+    equal: [Interval(HOUR), Lock("equal", { ifAvailable: true, minHoldMs: HOUR })],
+  };
+  const { callbacks } = await startWithIntervals(t, reports(methods, calls), 2);
+  for (let hour = 0; hour < 2; hour++, nowMs += HOUR) for (const callback of callbacks) await callback();
+  assert.equal(calls.map(({ key }) => key).join(" "), "longer equal equal");
+});
+
+test("with ifAvailable, an interval that overlaps a run is skipped without a process warning", async (t) => {
+  let nowMs = Date.parse("2027-03-01T00:01:00Z");
+  t.mock.method(systemClock, "wallMs", () => nowMs);
+  const emitted = t.mock.method(process, "emitWarning", () => {});
+  const [calls, codes] = [[], []];
+  const onWarning = ({ code }) => codes.push(code);
+  const Reports = reports(
+    {
+      silent: [Interval(HOUR), Lock("silent", { ifAvailable: true })],
+      watched: [Interval(HOUR), Lock("watched", { ifAvailable: true, onWarning })],
+    },
+    calls,
+  );
+  const { callbacks } = await startWithIntervals(t, Reports, 2);
+  const [started, finished] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  Reports.prototype.onCall = () => {
+    if (calls.length === 2) started.resolve();
+    return finished.promise;
+  };
+  const runs = callbacks.slice(0, 2).map((callback) => callback());
+  await started.promise;
+  nowMs += HOUR;
+  for (const callback of callbacks.slice(2)) await callback();
+  finished.resolve();
+  await Promise.all(runs);
+  assert.deepEqual([calls.length, emitted.mock.callCount(), codes], [2, 0, ["HOLDFAST_JOB_SKIPPED"]]);
+});
+
 test("an interval that cannot be a job stops the start", async (t) => {
   for (const [methods, message] of [
     [{ poll: [Interval(50), Lock("poll")] }, /Reports\.poll: .*between 100ms and 31d.*every replica/],

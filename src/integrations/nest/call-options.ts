@@ -1,7 +1,9 @@
 /** The options of one call of a locked method. With `@Cron` or `@Interval`, they depend on who calls it. */
 import { checkWindow, maxLengthMs } from "../../jobs/calendar/period.ts";
 import { checkSchedule, occurrenceAt } from "../../jobs/calendar/schedule.ts";
-import { JOB_OPTIONS } from "../../jobs/run/scheduled-jobs.ts";
+import { JOB_WARNINGS } from "../../jobs/checks/job-warnings.ts";
+import type { JobWarning } from "../../jobs/job.ts";
+import { JOB_OPTIONS, processWarnings } from "../../jobs/run/scheduled-jobs.ts";
 import { checkObject, REQUEST_OPTIONS } from "../../core/locks/options.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { type ScheduledLock, scheduledLockOf } from "./schedule-decorators.ts";
@@ -21,13 +23,26 @@ export function checkOptionNames(declaration: Declaration, owner: object): void 
 }
 
 /** A direct call or another method may hold the lock at the tick, so by default the tick waits for its period. */
-export async function tickOptions({ declaration: { options }, schedule }: ScheduledLock): Promise<LockOptions> {
+export async function tickOptions(
+  { declaration: { options }, decorator, schedule }: ScheduledLock,
+  name: string,
+): Promise<LockOptions> {
   const nowMs = systemClock.wallMs();
   const { lengthMs } = await occurrenceAt(checkSchedule(schedule, nowMs), nowMs);
   const { period, timeZone = options.timeZone, ...others } = schedule;
   // A `waitMs` of 0 would also end the retries of an unavailable store.
   const waitMs = options.waitMs ?? (options.ifAvailable ? undefined : lengthMs);
-  return { ...without(options, DIRECT_OPTIONS), ...others, oncePer: period, timeZone, waitMs };
+  const expectsSkips = decorator === "@Interval" && options.ifAvailable === true;
+  const onWarning = options.onWarning ?? (expectsSkips ? warningsExceptSkips(name) : undefined);
+  return { ...without(options, DIRECT_OPTIONS), ...others, oncePer: period, timeZone, waitMs, onWarning };
+}
+
+/** With `ifAvailable`, a polling method asks to be skipped while its previous run continues. */
+function warningsExceptSkips(name: string): (warning: JobWarning) => void {
+  const warn = processWarnings(name);
+  return (warning) => {
+    if (warning.code !== JOB_WARNINGS.skipped) warn(warning);
+  };
 }
 
 export function directOptions(declaration: Declaration, instance: object): LockOptions {

@@ -80,7 +80,7 @@ export function Lock<Parameters extends unknown[] = never[]>(
         oncePer: period,
         cron,
         ...others
-      } = isTick ? await tickOptions(schedulerCall) : directOptions(declaration, this);
+      } = isTick ? await tickOptions(schedulerCall, lockName) : directOptions(declaration, this);
       if (period === undefined && cron === undefined) {
         return await locks.request(lockName, others, (lock) => (lock === null ? undefined : run(lock)));
       }

@@ -52,6 +52,8 @@ export function scheduledLockOf(owner: object, key: string | symbol): ScheduledL
   const interval = metadataOf(method, "SCHEDULE_INTERVAL_OPTIONS") as IntervalMetadata | undefined;
   // An interval can poll for a schedule of the lock's own, and a shared lock is meant for several replicas.
   if (interval === undefined || hasOwnSchedule(declaration) || declaration.options.mode === "shared") return undefined;
+  // A longer minimum hold already spaces the runs of all replicas, and a job would ignore it.
+  if ((declaration.options.minHoldMs ?? 0) > interval.timeout) return undefined;
   return { declaration, decorator: "@Interval", schedule: windowsOf(interval, declaration) };
 }
 
