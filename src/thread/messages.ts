@@ -59,7 +59,7 @@ export interface Operations {
   deleteMarker(name: string): Promise<void>;
   intactMs(name: string): Promise<number | undefined>;
   /** Returns the next page of a listing; an empty page marks the end. */
-  names(list: number, prefix: string): Promise<readonly string[]>;
+  names(list: number, prefix: string, wanted: RegExp | undefined): Promise<readonly string[]>;
   endNames(list: number): Promise<void>;
   evict(name: string, token: bigint, graceMs: number | undefined): Promise<boolean>;
   watch(watch: number, name: string): Promise<void>;

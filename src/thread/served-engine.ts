@@ -160,10 +160,10 @@ export class ServedEngine implements Operations {
     return await intactMs(this.#open.engine, name);
   }
 
-  async names(list: number, prefix: string): Promise<readonly string[]> {
+  async names(list: number, prefix: string, wanted: RegExp | undefined): Promise<readonly string[]> {
     let names = this.#lists.get(list);
     if (names === undefined) {
-      names = this.#open.engine.names(prefix)[Symbol.asyncIterator]();
+      names = this.#open.engine.names(prefix, wanted)[Symbol.asyncIterator]();
       this.#lists.set(list, names);
     }
     const found: string[] = [];

@@ -123,12 +123,12 @@ export class ThreadedEngine implements Engine {
     return await (await this.#running()).call("intactMs", name);
   }
 
-  async *names(prefix = ""): AsyncIterable<string> {
+  async *names(prefix = "", wanted?: RegExp): AsyncIterable<string> {
     const thread = await this.#running();
     const list = ++this.#lastNumber;
     try {
       for (;;) {
-        const names = await thread.call("names", list, prefix);
+        const names = await thread.call("names", list, prefix, wanted);
         if (names.length === 0) return;
         yield* names;
       }

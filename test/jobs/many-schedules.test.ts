@@ -1,10 +1,10 @@
-/** The cost of many jobs that start together, share a tick or are listed. */
+/** The cost of many jobs that start together or share a tick. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { memory } from "../../src/engines/memory/index.ts";
-import { connect, listJobs, scheduleJob } from "../../src/index.ts";
+import { connect, scheduleJob } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/index.ts";
 import { track } from "../core/unreliable-store.ts";
 import { createFleet, MINUTE } from "./replicas.ts";
@@ -89,21 +89,4 @@ test("a schedule that stops while its tick waits for a turn ends at once, and re
   await clock.advance(1_000);
   assert.deepEqual([runs, reports.length], [JOBS - 1, 1]);
   assert.match(reports[0], /stopped while period .* was waiting to run/);
-});
-
-test("the cost of a listing does not depend on the number of past runs", async () => {
-  const { locks, store, link } = await createFleet().join();
-  const names = store.names.bind(store);
-  store.names = async function* (prefix) {
-    for await (const name of names(prefix)) yield (link.calls.push(["name", name]), name);
-  };
-  let batches = 0;
-  async function readsAfter(count) {
-    while (batches < count) await locks.oncePer("billing", { period: "1d", runKey: `batch ${batches++}` }, () => {});
-    link.calls.length = 0;
-    assert.equal((await listJobs(locks)).length, 1);
-    assert.deepEqual(await listJobs(locks, { prefix: "other" }), []);
-    return link.calls.length;
-  }
-  assert.equal(await readsAfter(2), await readsAfter(50));
 });

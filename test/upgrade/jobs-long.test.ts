@@ -34,13 +34,14 @@ for (const engine of [...SHARED_ENGINES, "dynamodb"]) {
     // 2f4b707 lacks these engines.
     const hasOldRecords = ![...RECORD_ENGINES, "dynamodb"].includes(engine);
 
-    // It comes first, while no job has a history. The other two engines list only the jobs of their index.
+    // The other two engines list only the jobs of their index.
     if (hasOldRecords && !["redlock", "zookeeper"].includes(engine)) {
-      test("a store that only 2f4b707 has used lists its jobs", async () => {
+      test("a job that only 2f4b707 has run is listed with those that have a history", async () => {
+        await current.oncePer("current", daily, () => {});
         await writeWithoutHistory("listed", daily);
         assert.deepEqual(
           (await listJobs(current)).map(({ name }) => name),
-          ["listed"],
+          ["current", "listed"],
         );
       });
     }

@@ -216,8 +216,11 @@ export interface Engine {
    * @internal
    */
   intactMs?(name: string): Promise<number | undefined>;
-  /** The names that have a queue and start with `prefix`, in any order. */
-  names(prefix?: string): AsyncIterable<string>;
+  /**
+   * The names that have a queue and start with `prefix`, in any order. To save reads, the engine may omit those that do not
+   * match `wanted`.
+   */
+  names(prefix?: string, wanted?: RegExp): AsyncIterable<string>;
   /**
    * Optional: calls `changed` when the holders of `name` may have changed, and returns a function that unsubscribes.
    * Notifications may be spurious or lost. Without this method, observers poll.

@@ -204,7 +204,8 @@ export interface LeaseStore {
   inspect(name: string, options?: InspectOptions): Promise<Queue>;
   /** Optional: the queues of up to 500 names, in order. Without it, `inspect` is called concurrently for each name. */
   inspectMany?: ((names: readonly string[]) => Promise<readonly Queue[]>) | undefined;
-  names(prefix: string): AsyncIterable<string>;
+  /** See `Engine.names`. */
+  names(prefix: string, wanted?: RegExp): AsyncIterable<string>;
   /**
    * Revokes the hold with `token`, including a minimum hold; resolves to false if there is none. The holder's next
    * renewal answers "gone" with the reason "evicted". A positive `graceMs` reserves the name like a minimum hold, which

@@ -169,8 +169,8 @@ export class LeaseEngine implements Engine {
     return guardedMs === undefined ? undefined : Math.min(guardedMs, gate?.sinceLossMs() ?? Infinity);
   }
 
-  names(prefix = ""): AsyncIterable<string> {
-    return this.#store.names(prefix);
+  names(prefix = "", wanted?: RegExp): AsyncIterable<string> {
+    return this.#store.names(prefix, wanted);
   }
 
   evict(name: string, token: bigint, graceMs?: number): Promise<boolean> {

@@ -121,9 +121,9 @@ export class ManagedEngine implements Engine {
     return this.#call(() => intactMs(this.#engine, name));
   }
 
-  async *names(prefix?: string): AsyncIterable<string> {
+  async *names(prefix?: string, wanted?: RegExp): AsyncIterable<string> {
     await this.open();
-    yield* this.#engine.names(prefix);
+    yield* this.#engine.names(prefix, wanted);
   }
 
   evict(name: string, token: bigint, graceMs?: number): Promise<boolean> {

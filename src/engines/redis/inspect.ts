@@ -9,19 +9,21 @@ const FREE = "F";
 const MAX_KEYS = 5_000;
 
 /**
- * Yields batches of distinct names that begin with `start`. A sharded server cannot filter out free names with MGET.
+ * Yields batches of distinct names that begin with `start` and match `wanted`. A sharded server cannot filter out free names
+ * with MGET.
  */
 export async function* candidateNames(
   redis: RedisClient,
   prefix: string,
   start: string,
+  wanted: RegExp | undefined,
   isSharded: boolean,
 ): AsyncIterable<string[]> {
   const fullPrefix = redis.keyPrefix + prefix;
   const seen = new Set<string>(); // SCAN may return a key twice
   const batch: string[] = [];
   for await (const keys of redis.scan(patternOf(fullPrefix, start))) {
-    const names = keys.flatMap((key) => nameOf(fullPrefix, key) ?? []);
+    const names = keys.flatMap((key) => nameOf(fullPrefix, key) ?? []).filter((name) => wanted?.test(name) ?? true);
     for (const name of isSharded ? names : await withoutFree(redis, prefix, names)) {
       if (!seen.has(name)) batch.push(name);
       seen.add(name);

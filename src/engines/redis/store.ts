@@ -220,13 +220,13 @@ export class RedisStore implements LeaseStore {
     return (await this.#inspect(names, "q")).map((fields) => toQueue(fields as unknown[]));
   }
 
-  async *names(start: string): AsyncIterable<string> {
+  async *names(start: string, wanted?: RegExp): AsyncIterable<string> {
     const { redis, runner, order } = this.#open;
     await order.settled();
     try {
       // A replica would answer SCAN, but refuses this. An ACL may deny the key.
       if (!redis.cluster) await this.#inspect([start], "n").catch(unlessConfigError);
-      for await (const names of candidateNames(redis, this.#options.prefix, start, runner.isSharded)) {
+      for await (const names of candidateNames(redis, this.#options.prefix, start, wanted, runner.isSharded)) {
         if (redis.cluster) await this.#awaitMasters(names);
         const holders = await this.#inspect(names, "n");
         yield* names.filter((_, n) => Number(holders[n]) > 0);

@@ -23,6 +23,14 @@ const PRUNE_COUNT = 4;
 const REWRITE_AFTER_MS = DAY_MS;
 /** The job's start waits for this. Its next run tries again. */
 const LOCK_WAIT_MS = 5_000;
+/**
+ * The markers that describe a job rather than a run: its history, or its window schedule, which is all that release 0.3.0
+ * stored. The group is the job's name as JSON, unless a digest has replaced it.
+ */
+const JOB_MARKER = new RegExp(
+  String.raw`^${JOB_RECORD_PREFIX}(?:(?:last[01]:)?\[("(?:[^"\\]|\\.)*")\]|last[01]:[\da-f]+)$`,
+  "s",
+);
 
 /**
  * Like `findJob`, for all jobs of `locks` whose names start with `prefix`. Maps those names, in order, to the stored
@@ -46,20 +54,13 @@ async function jobNames({ engine }: Requests): Promise<Set<string>> {
     const shards = await Promise.all(Array.from({ length: SHARDS }, (_, shard) => indexOf(markers, shard).read()));
     return new Set(shards.flatMap((shard) => shard?.value ?? []));
   }
-  const names = await namesUnder(engine, HISTORY_PREFIX);
-  // Release 0.3.0 kept no history. Its schedules cannot be listed without the claims of all runs, which share their prefix.
-  return names.size > 0 ? names : await namesUnder(engine, `${JOB_RECORD_PREFIX}[`);
-}
-
-/** The jobs that have a history or a window schedule among the markers that start with `prefix`. */
-async function namesUnder(engine: Requests["engine"], prefix: string): Promise<Set<string>> {
   const names = new Set<string>();
-  for await (const marker of engine.names(prefix)) {
-    const literal = /^(?:last[01]:)?\[("(?:[^"\\]|\\.)*")\]$/s.exec(marker.slice(JOB_RECORD_PREFIX.length))?.[1];
+  for await (const marker of engine.names(JOB_RECORD_PREFIX, JOB_MARKER)) {
+    const literal = JOB_MARKER.exec(marker)?.[1];
     if (literal !== undefined) names.add(JSON.parse(literal) as string);
     else if (marker.startsWith(HISTORY_PREFIX)) {
       // The marker's name is a digest.
-      const history = parseVersioned<JobHistory>(await markersOf(engine).get(marker));
+      const history = parseVersioned<JobHistory>(await markers.get(marker));
       if (history !== undefined) names.add(history.value.name);
     }
   }
