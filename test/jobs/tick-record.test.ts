@@ -4,35 +4,8 @@ import { test } from "node:test";
 import { describeJob, forgetJob, MissedTickError, pauseJob, resumeJob, triggerJob } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
 import { memoryWorld, RELEASES } from "./incident-worlds.ts";
+import { createService, fail, NIGHTLY } from "./nightly-service.ts";
 import { createFleet, DAY, HOUR, MINUTE } from "./replicas.ts";
-
-const NIGHTLY = { cron: "0 3 * * *", timeZone: "UTC" };
-const fail = () => Promise.reject(new Error("failed"));
-
-/** Starts on 2027-01-04 at 01:50. */
-async function createService() {
-  const world = memoryWorld(1);
-  const [runs, errors, warnings] = [[], [], []];
-  const operator = await world.open(RELEASES.current);
-  async function start(
-    { triggerPollMs, ...options } = {},
-    work = (): unknown => undefined,
-    release = RELEASES.current,
-  ) {
-    const host = { skewMs: 0, latencyMs: 0, defaults: triggerPollMs === 0 ? { triggerPollMs } : {} };
-    const locks = await world.open(release, host);
-    const listeners = { onError: (error) => errors.push(error), onWarning: (warning) => warnings.push(warning) };
-    void release.scheduleJob(locks, "job", { ...NIGHTLY, ...listeners, ...options }, (lock, { key }) => {
-      runs.push(key.slice(5, 10));
-      return work(lock);
-    });
-    await world.advance(20_000);
-    return { close: () => world.finish(locks.close({ finishMs: 0 })) };
-  }
-  const until = (time) => world.advance(Date.parse(`2027-01-${time}Z`) - world.clock.wallMs());
-  const history = async () => (await describeJob(operator, "job")).runs.map((run) => `${run.period} ${run.outcome}`);
-  return { world, operator, runs, errors, warnings, start, until, history };
-}
 
 /** The job was scheduled, and has had no replica from before its first tick until `time`. */
 async function downUntil(time, options = {}) {
