@@ -173,6 +173,16 @@ function checkMissedTicks(incident: Incident): void {
   }
 }
 
+/** A replica that outlives its run restores the claim before another gives up on the tick. */
+function checkNoFalseDoubt({ runs, reported, world }: Incident): void {
+  for (const { key, tickMs, startMs, replica } of runs) {
+    const untilMs = tickMs + 0.45 * world.settleMs;
+    if (replica.release === "previous" || replica.stoppedMs < untilMs) continue;
+    const early = reported.filter(({ atMs }) => atMs > startMs && atMs < untilMs);
+    assert.ok(!covers(early, tickMs), `${key} had just run, but was reported as missed`);
+  }
+}
+
 function checkRegistration(incident: Incident): void {
   const { unknown, flushes, replicas, world } = incident;
   for (const atMs of unknown) {
@@ -193,14 +203,15 @@ export const CHECKS = [
   checkPauses,
   checkNoStaleRun,
   checkMissedTicks,
+  checkNoFalseDoubt,
   checkRegistration,
 ];
 
 /** A failure prints its seed and its shrunk history. */
 export async function checkOnMemory(releases: string[], parameters: fc.Parameters<unknown>): Promise<void> {
-  const holds = async (history) => {
-    const incident = await new Incident(memoryWorld(history.seed), history).play();
+  const holds = async (history, hasNeighbor) => {
+    const incident = await new Incident(memoryWorld(history.seed), { ...history, hasNeighbor }).play();
     for (const check of CHECKS) check(incident);
   };
-  await fc.assert(fc.asyncProperty(histories(releases), holds), parameters);
+  await fc.assert(fc.asyncProperty(histories(releases), fc.constantFrom(false, false, true), holds), parameters);
 }

@@ -72,7 +72,14 @@ export function memoryWorld(seed: number) {
           return result;
         };
       }
+      if (replica.isRemote) store.traits = { ...store.traits, scope: "network" };
       const engine = new release.LeaseEngine(store, host);
+      // A server's changes are found only by the next poll, and polls would be too slow on this clock.
+      const { watch } = engine;
+      if (replica.noticeMs > 0) {
+        engine.watch = (name, changed) =>
+          watch(name, name === TRIGGER_LOG ? () => host.after(replica.noticeMs, changed) : changed);
+      }
       engine.intactMs = async () => clock.monotonicMs() - flushedAtMs;
       return await release.connect(engine, replica.defaults);
     },

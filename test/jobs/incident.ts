@@ -16,6 +16,8 @@ export type Action =
 export interface History {
   readonly seed: number;
   readonly retryFailed: boolean;
+  /** A second job has the same ticks, and flushes the store just after a short run of the first. */
+  readonly hasNeighbor?: boolean;
   /** Each action is followed by a wait of so many periods. */
   readonly steps: readonly { readonly action: Action; readonly periods: number }[];
   /** What the runs do, in turn. */
@@ -124,6 +126,7 @@ export class Incident {
   async #start({ release, schedule, latencyMs }, skewMs: number): Promise<void> {
     const { world } = this;
     const replica = { release, skewMs, latencyMs, startMs: this.#nowMs, stoppedMs: Infinity, hasExited: false };
+    if (this.history.hasNeighbor) replica.noticeMs = 4_000;
     replica.locks = await world.finish(world.open(this.#releases[release], replica));
     this.replicas.push(replica);
     const onError = ({ code, first, last, message }) => {
@@ -133,6 +136,12 @@ export class Incident {
     const options = { cron: world.crons[schedule], timeZone: "UTC", retryFailed: this.history.retryFailed };
     const work = (lock, tick) => this.#run(replica, lock, tick);
     void this.#releases[release].scheduleJob(replica.locks, "job", { ...options, onError, onWarning() {} }, work);
+    if (!this.history.hasNeighbor || release !== "current") return;
+    const neighbor = { ...options, catchUpMs: 0, onWarning() {} };
+    void this.#releases.current.scheduleJob(replica.locks, "neighbor", neighbor, async () => {
+      await sleep(world.clock, 200);
+      if (!replica.hasExited) await this.#flush();
+    });
   }
 
   async #stop(replicas): Promise<void> {

@@ -11,11 +11,11 @@ export async function createService() {
   const [runs, errors, warnings] = [[], [], []];
   const operator = await world.open(RELEASES.current);
   async function start(
-    { triggerPollMs, ...options } = {},
+    { triggerPollMs, host: overrides, ...options } = {},
     work = (): unknown => undefined,
     release = RELEASES.current,
   ) {
-    const host = { skewMs: 0, latencyMs: 0, defaults: triggerPollMs === 0 ? { triggerPollMs } : {} };
+    const host = { skewMs: 0, latencyMs: 0, defaults: triggerPollMs === 0 ? { triggerPollMs } : {}, ...overrides };
     const locks = await world.open(release, host);
     const listeners = { onError: (error) => errors.push(error), onWarning: (warning) => warnings.push(warning) };
     void release.scheduleJob(locks, "job", { ...NIGHTLY, ...listeners, ...options }, (lock, { key }) => {

@@ -32,6 +32,8 @@ export class JobMemory {
   isAccepted = false;
   /** When this replica last found that the store may have lost its data. Monotonic. */
   lossFoundAtMs: number = -Infinity;
+  /** When this replica had first read the records. Monotonic. */
+  firstReadAtMs: number = Infinity;
   readonly #job: JobSettings;
   #seen: Sighting | undefined;
   #claim: Claim | undefined;
@@ -86,6 +88,7 @@ export class JobMemory {
     }
     if (outcome !== null) this.noteClaim(tick, outcome);
     this.#seen = { epoch, atMs, pauses };
+    this.firstReadAtMs = Math.min(this.firstReadAtMs, clock.monotonicMs());
   }
 
   /** The schedule comes last, because it lets an operator's commands find the job. */

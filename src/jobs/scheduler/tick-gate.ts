@@ -6,10 +6,14 @@ import type { Tick } from "../calendar/cron.ts";
 import { occurrenceAt } from "../calendar/schedule.ts";
 import { type JobHistory, retryDueMs } from "../records/job-history.ts";
 import { occurrenceOfTrigger, type Trigger, TRIGGER_PREFIX } from "../records/job-records.ts";
+import { maxPollMsOf } from "./polling.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
+import { DEFAULT_POLL_MS } from "./trigger-watch.ts";
 
 /** A host whose clock is ahead writes its claim this much before the tick, without a warning about its clock. */
 const MAX_SKEW_MS = 10_000;
+/** How long a replica may need to restore its records once its poll has found a loss. */
+const RESTORE_MS = 2_000;
 
 export const MAY_HAVE_RUN = "the store may have lost the record of its run";
 
@@ -17,8 +21,9 @@ export const MAY_HAVE_RUN = "the store may have lost the record of its run";
  * - `wait`: not now. The next poll shows why.
  * - `done`: a triggered run has completed the tick.
  * - `unsafe`: it may have run, so it is reported instead.
+ * - `pauseMs`: another replica may restore its claim within that time.
  */
-export type Verdict = "start" | "wait" | "done" | "unsafe";
+export type Verdict = "start" | "wait" | "done" | "unsafe" | { readonly pauseMs: number };
 
 /** What one replica knows about its own part in a tick. */
 export interface Contender {
@@ -32,6 +37,8 @@ export interface Contender {
   readonly hasFailedStart: boolean;
   /** When another replica was first seen to hold the lock for this tick. Monotonic. */
   readonly takenAtMs: number | undefined;
+  /** A tick waits for a restored claim only once, so that frequent flushes cannot keep it from running. */
+  readonly hasAwaitedClaim: boolean;
 }
 
 export async function judgeTick(
@@ -46,6 +53,9 @@ export async function judgeTick(
   // Either an operator has removed the record, or the refresh restores it.
   if (isRemembered()) await memory.refresh();
   if (isRemembered()) return "wait";
+  // A history that shows the tick has survived any loss, or was written after it.
+  const pauseMs = contender.hasAwaitedClaim || history?.latest?.id === id ? 0 : await claimWaitMs(job, contender);
+  if (pauseMs > 0) return { pauseMs };
   if (retryDelayMs !== undefined) {
     if (history?.latest?.id === id && history.latest.wasMadeUp) return "done";
     // A run can have failed since the last poll.
@@ -59,6 +69,25 @@ export async function judgeTick(
   // The other replica has either stopped before its claim, or run the tick between two polls of this one.
   const intactMs = (await requests.engine.intactMs(records.claimName(id))) ?? Infinity;
   return intactMs < clock.monotonicMs() - takenAtMs ? "unsafe" : "start";
+}
+
+/**
+ * Another replica may have run the tick just before a flush, and restores the claim at its next poll. Resolves to the time
+ * until then, or to 0 or less if there is nothing to wait for.
+ */
+async function claimWaitMs(job: ScheduledJob, { tick, id, takenAtMs }: Contender): Promise<number> {
+  const { clock, engine } = job.requests;
+  const { triggerPollMs = DEFAULT_POLL_MS } = engine.traits;
+  const isTooFrequent = takenAtMs === undefined && tick.endMs - tick.startMs <= triggerPollMs;
+  if (triggerPollMs === 0 || isTooFrequent) return 0;
+  const intactMs = (await engine.intactMs(job.records.claimName(id))) ?? Infinity;
+  // A new server looks like a flushed one.
+  const isWitnessed = intactMs < clock.monotonicMs() - job.memory.firstReadAtMs;
+  // The other replica's clock may be ahead, and the last attempt must precede the next tick.
+  const marginMs = maxPollMsOf(tick);
+  const nowMs = clock.wallMs();
+  if (!isWitnessed || nowMs - intactMs < tick.startMs - marginMs) return 0;
+  return Math.min(triggerPollMs + RESTORE_MS - intactMs, tick.endMs - marginMs - nowMs);
 }
 
 /** Undefined if the absence of the tick's claim proves that it may run. */

@@ -37,8 +37,11 @@ export class TickRun {
   /** See `TickFacts` for these two. The history shows a run only until the next tick starts. */
   #hasRun = false;
   #isRetry = false;
-  /** See `Contender`. */
+  /** See `Contender` for these two. */
   #takenAtMs: number | undefined;
+  #hasAwaitedClaim = false;
+  /** The pause that the gate has set for the current attempt. It is spent without the job's lock. */
+  #gatePause: Next | undefined;
   /** Whether another replica or a pause answered for the tick at the last poll, so that this one can stop silently. */
   #isCovered = false;
   /** The gate has let an attempt of this replica start. */
@@ -154,6 +157,9 @@ export class TickRun {
     if (result.status === "paused" && !job.memory.isPaused) await unlessAborted(job.memory.refresh(), job.stop);
     if (result.status === "paused") return this.#isRetry ? "poll" : "end";
     if (result.status !== "running" || this.#isAbandoned) return "end";
+    const gatePause = this.#gatePause;
+    this.#gatePause = undefined;
+    if (gatePause !== undefined) return gatePause;
     this.#isCovered = !result.skipped;
     if (!result.skipped) this.#takenAtMs ??= job.requests.clock.monotonicMs();
     if (!result.skipped || mayWait) return "poll";
@@ -172,8 +178,13 @@ export class TickRun {
       retryDelayMs: this.#retryDelayMs,
       hasFailedStart: this.#startError !== undefined,
       takenAtMs: this.#takenAtMs,
+      hasAwaitedClaim: this.#hasAwaitedClaim,
     };
     const verdict = await judgeTick(job, contender, history);
+    if (typeof verdict === "object") {
+      this.#gatePause = verdict;
+      this.#hasAwaitedClaim = true;
+    }
     const missed = { ticks: job.ticks, first: tick, last: tick };
     if (verdict === "unsafe") reportMissed(job, missed, missedWarning(job.name, missed, MAY_HAVE_RUN));
     this.#isAbandoned = verdict === "unsafe" || verdict === "done";

@@ -7,7 +7,7 @@ import { changedSince, openTriggerLog } from "../records/trigger-log.ts";
 import { inTurn } from "./lanes.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 
-const DEFAULT_POLL_MS = 5_000;
+export const DEFAULT_POLL_MS = 5_000;
 
 const watches = new WeakMap<Requests, TriggerWatch>();
 

@@ -1,0 +1,53 @@
+/** What happens between a loss of a job's records and the poll that restores them. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sleep } from "../../src/runtime/clock.ts";
+import { createService } from "./nightly-service.ts";
+
+/** Finds a flush as late as a replica that polls. */
+const SLOW = { noticeMs: 5_000 };
+
+test("a flush just after a run neither repeats the tick nor reports it as missed", async () => {
+  for (const retryFailed of [false, true]) {
+    // The second replica either sees the run in progress, or comes after the flush.
+    for (const skewMs of [-10, -2_000]) {
+      const { world, runs, errors, start, until } = await createService();
+      await start({ retryFailed, host: SLOW }, () => sleep(world.clock, 20));
+      await start({ retryFailed, host: { ...SLOW, skewMs } });
+      await until("04T03:00:00.021");
+      await world.flush();
+      await until("04T04:00");
+      assert.deepEqual([runs, errors], [["01-04"], []], JSON.stringify({ retryFailed, skewMs }));
+    }
+  }
+});
+
+test("flushes delay a tick once at most, and only if they come with it", async () => {
+  for (const [options, flushes, expected] of [
+    [{}, ["02:59:54"], "03:00:00"],
+    [{}, ["02:59:59"], "03:00:06"],
+    [{}, ["02:59:59", "03:00:05"], "03:00:06"],
+    [{ triggerPollMs: 0 }, ["02:59:59"], "03:00:00"],
+    [{ cron: "0,6 0 3 * * *" }, ["02:59:59.9"], "03:00:05"],
+    [{ cron: "0,5 0 3 * * *" }, ["02:59:59.9"], "03:00:00"],
+  ]) {
+    const { world, errors, start, until } = await createService();
+    const times = [];
+    await start(options, () => times.push(new Date(world.clock.wallMs()).toISOString().slice(11, 19)));
+    for (const time of flushes) {
+      await until(`04T${time}`);
+      await world.flush();
+    }
+    await until("04T04:00");
+    assert.deepEqual([times[0], errors], [expected, []], JSON.stringify([options, flushes]));
+  }
+});
+
+test("the first tick on a new server is not delayed", async () => {
+  const { world, start, until } = await createService();
+  let ranAtMs;
+  await until("04T02:59:59");
+  await world.flush();
+  await start({}, () => (ranAtMs = world.clock.wallMs()));
+  assert.equal(ranAtMs, Date.parse("2027-01-04T03:00Z"));
+});
