@@ -1,8 +1,11 @@
 /** What happens between a loss of a job's records and the poll that restores them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { describeJob, pauseJob } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
+import { RELEASES } from "./incident-worlds.ts";
 import { createService } from "./nightly-service.ts";
+import { MINUTE } from "./replicas.ts";
 
 /** Finds a flush as late as a replica that polls. */
 const SLOW = { noticeMs: 5_000 };
@@ -50,4 +53,22 @@ test("the first tick on a new server is not delayed", async () => {
   await world.flush();
   await start({}, () => (ranAtMs = world.clock.wallMs()));
   assert.equal(ranAtMs, Date.parse("2027-01-04T03:00Z"));
+});
+
+test("a second pause is restored although the operator's clock is ahead", async () => {
+  for (const release of [RELEASES.current, RELEASES.previous]) {
+    const { world, operator, start, until } = await createService();
+    await start();
+    await until("04T04:00");
+    const ahead = await world.open(release, { skewMs: 20_000, latencyMs: 0 });
+    await pauseJob(operator, "job");
+    await world.advance(1_000);
+    await release.resumeJob(ahead, "job");
+    await world.advance(1_000);
+    await pauseJob(operator, "job");
+    await world.advance(MINUTE);
+    await world.flush();
+    await world.advance(MINUTE);
+    assert.equal((await describeJob(operator, "job")).isPaused, true);
+  }
 });

@@ -31,18 +31,29 @@ export function unpackPause({ client, sinceMs }: Marker): Pause {
 
 /** Adds the spans that are new. If there are too many, the oldest that remains also covers all earlier times. */
 export function withSpans(past: readonly Span[], added: readonly Span[]): Span[] {
-  const spans = [...past, ...added.filter(([, endMs]) => !past.some(([, untilMs]) => untilMs === endMs))];
+  const spans = [...past, ...added.filter((span) => !hasSpan(past, span))];
   spans.sort((left, right) => left[1] - right[1]);
   const kept = spans.slice(-MAX_PAST_PAUSES);
   return kept.map((span, index) => (index === 0 && kept.length < spans.length ? [0, span[1]] : span));
 }
 
-/** What two observers know together. A pause that either has seen end is over. */
+/** What two observers know together. A pause that the other has seen end is over. */
 export function mergedPauses(stored: Pauses, seen: Pauses): Pauses {
   const past = withSpans(stored.past, seen.past);
-  const lasts = (pause: Pause | null): boolean =>
-    pause !== null && !past.some(([fromMs, untilMs]) => fromMs <= pause.sinceMs && pause.sinceMs < untilMs);
-  return { current: [stored.current, seen.current].find(lasts) ?? null, past };
+  return { current: lastingPause(stored, seen) ?? lastingPause(seen, stored), past };
+}
+
+/** An end is on an operator's clock, so it can seem to follow a later pause. It counts only where nothing else tells. */
+function lastingPause({ current, past }: Pauses, other: Pauses): Pause | null {
+  if (current === null) return null;
+  const { sinceMs } = current;
+  const news = other.past.filter((span) => !hasSpan(past, span));
+  return news.some(([fromMs, untilMs]) => (fromMs === 0 ? sinceMs < untilMs : sinceMs === fromMs)) ? null : current;
+}
+
+/** The previous release records only the end of a span. */
+function hasSpan(spans: readonly Span[], [, endMs]: Span): boolean {
+  return spans.some(([, untilMs]) => untilMs === endMs);
 }
 
 export function pausedSpans({ current, past }: Pauses): readonly Span[] {
