@@ -40,11 +40,9 @@ export function memoryWorld(seed: number) {
       return await promise;
     },
     /** As on Redis, where the holders restore their locks. */
-    async flush({ isReported = true, sparesLog = false } = {}) {
+    async flush({ isReported = true, spares = (_name) => false } = {}) {
       if (isReported) flushedAtMs = clock.monotonicMs();
-      const names = (await Array.fromAsync(admin.names(JOB_RECORD_PREFIX))).filter(
-        (name) => !sparesLog || name !== TRIGGER_LOG,
-      );
+      const names = (await Array.fromAsync(admin.names(JOB_RECORD_PREFIX))).filter((name) => !spares(name));
       const queues = await Promise.all(names.map((name) => admin.inspect(name)));
       const records = names.flatMap((name, at) =>
         queues[at].filter((it) => it.isReleased).map((it) => [name, it.token]),

@@ -1,7 +1,7 @@
 /** What happens between a loss of a job's records and the poll that restores them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describeJob, pauseJob } from "../../src/index.ts";
+import { describeJob, pauseJob, resumeJob, triggerJob } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
 import { RELEASES } from "./incident-worlds.ts";
 import { createService } from "./nightly-service.ts";
@@ -71,4 +71,32 @@ test("a second pause is restored although the operator's clock is ahead", async 
     await world.advance(MINUTE);
     assert.equal((await describeJob(operator, "job")).isPaused, true);
   }
+});
+
+test("a resumption between a flush and the next poll keeps the pause from returning", async () => {
+  const { world, operator, runs, errors, start, until } = await createService();
+  await start({ host: SLOW }, async () => {
+    await sleep(world.clock, 500);
+    if (runs.length === 1) await world.flush();
+  });
+  await pauseJob(operator, "job");
+  await triggerJob(operator, "job");
+  while (runs.length === 0) await world.advance(100);
+  await world.advance(1_000);
+  assert.equal(await resumeJob(operator, "job"), false);
+  await until("04T04:00");
+  assert.deepEqual([runs, errors, (await describeJob(operator, "job")).isPaused], [["01-03", "01-04"], [], false]);
+});
+
+test("a resumption that finds no pause neither excuses a tick nor ends a later pause", async () => {
+  const { world, operator, runs, start, until } = await createService();
+  await (await start()).close();
+  await until("04T03:10");
+  await resumeJob(operator, "job");
+  await start();
+  await pauseJob(operator, "job");
+  await world.advance(MINUTE);
+  await world.flush({ spares: (name) => name.includes("unpaused") });
+  await until("05T04:00");
+  assert.deepEqual(runs, ["01-04"]);
 });

@@ -1,6 +1,7 @@
 /** A tick's one record under triggers, downtime, a changed schedule and a flush. The cases that a generator seldom finds. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { TRIGGER_LOG } from "../../src/core/contract/markers.ts";
 import { describeJob, forgetJob, MissedTickError, pauseJob, resumeJob, triggerJob } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
 import { memoryWorld, RELEASES } from "./incident-worlds.ts";
@@ -275,7 +276,7 @@ test("a replica does not restore a claim that it has seen cleared", async () => 
 });
 
 test("a loss is noticed on a store that cannot report it, and when it spares the trigger log", async () => {
-  for (const flush of [{ isReported: false }, { sparesLog: true }]) {
+  for (const flush of [{ isReported: false }, { spares: (name) => name === TRIGGER_LOG }]) {
     const { world, operator, runs, start, until } = await createService();
     await start();
     await pauseJob(operator, "job");

@@ -7,7 +7,7 @@ import { markersOf } from "../records/hold-markers.ts";
 import type { ScheduledJobs } from "../job.ts";
 import { findJob } from "../wrappers.ts";
 import { JobRecords, TRIGGER_PREFIX } from "../records/job-records.ts";
-import { withSpans } from "../records/pauses.ts";
+import { resumedAt } from "../records/pauses.ts";
 import { announce, newId } from "../records/trigger-log.ts";
 
 /**
@@ -79,11 +79,11 @@ export async function resumeJob(locks: ScheduledJobs, name: string): Promise<boo
     const pauses = await records.readPauses();
     if (pauses.current === null) {
       if ((await records.readState()).schedule === null) throw unknownJob(name);
+      // The store may have lost a pause that a replica has yet to restore.
+      await records.writeUnpaused(requests.client);
       return false;
     }
-    const { sinceMs } = pauses.current;
-    const past = withSpans(pauses.past, [[sinceMs, Math.max(Math.ceil(requests.clock.wallMs()), sinceMs + 1)]]);
-    await records.writePauses(pauses, { current: null, past }, requests.client);
+    await records.writePauses(pauses, resumedAt(pauses, requests.clock.wallMs()), requests.client);
     await announce(requests, storedName);
     return true;
   });

@@ -9,6 +9,7 @@
  * - `holdfast:job:["NAME","paused"]` exists while the job is paused.
  * - `holdfast:job:["NAME","resumed"]` has the time of the last resumption in its label.
  * - `holdfast:job:["NAME","pauses"]` has the starts and ends of the last pauses in its label, as JSON.
+ * - `holdfast:job:["NAME","unpaused"]` dates from the last resumption that found no pause.
  * - `holdfast:job:["NAME","trigger"]` has the run key of the last trigger in its label. The trigger is pending until that
  *   key is claimed.
  *
@@ -226,6 +227,15 @@ export class JobRecords {
     if (current !== null) await this.#markers.set(this.#name("paused"), MAX_MARKER_TTL_MS, packPause(current));
   }
 
+  /** When a resumption last found no pause, on the store's clock; 0 if none has. */
+  async readUnpausedMs(): Promise<number> {
+    return (await this.#markers.get(this.#name("unpaused")))?.sinceMs ?? 0;
+  }
+
+  writeUnpaused(client: Client): Promise<void> {
+    return this.#replace(this.#name("unpaused"), MAX_MARKER_TTL_MS, client);
+  }
+
   /** The last trigger, unless it has expired or its run has started. */
   async readTrigger(nowMs: number): Promise<Trigger | null> {
     const marker = await this.#markers.get(this.#name("trigger"));
@@ -283,7 +293,7 @@ export class JobRecords {
 
   /** The records of single periods remain until they expire. */
   async deleteState(): Promise<void> {
-    const names = [this.#name(), ...["paused", "resumed", "pauses", "trigger"].map((id) => this.#name(id))];
+    const names = [this.#name(), ...["paused", "resumed", "pauses", "unpaused", "trigger"].map((id) => this.#name(id))];
     await Promise.all([this.history.delete(), ...names.map((name) => this.#markers.delete(name))]);
   }
 

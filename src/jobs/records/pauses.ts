@@ -12,6 +12,8 @@ export type Span = readonly [fromMs: number, untilMs: number];
 export interface Pause {
   readonly sinceMs: number;
   readonly client: Client;
+  /** When it was written, on the store's clock. Absent until then. */
+  readonly storedMs?: number;
 }
 
 export interface Pauses {
@@ -26,7 +28,7 @@ export function packPause({ sinceMs, client }: Pause): Client {
 
 export function unpackPause({ client, sinceMs }: Marker): Pause {
   const givenMs = client.clientId.startsWith(SINCE) ? Number(client.clientId.slice(SINCE.length)) : Infinity;
-  return { client, sinceMs: Math.floor(Math.min(sinceMs, givenMs)) };
+  return { client, sinceMs: Math.floor(Math.min(sinceMs, givenMs)), storedMs: sinceMs };
 }
 
 /** Adds the spans that are new. If there are too many, the oldest that remains also covers all earlier times. */
@@ -35,6 +37,13 @@ export function withSpans(past: readonly Span[], added: readonly Span[]): Span[]
   spans.sort((left, right) => left[1] - right[1]);
   const kept = spans.slice(-MAX_PAST_PAUSES);
   return kept.map((span, index) => (index === 0 && kept.length < spans.length ? [0, span[1]] : span));
+}
+
+/** Ends the current pause, if there is one. */
+export function resumedAt({ current, past }: Pauses, atMs: number): Pauses {
+  if (current === null) return { current, past };
+  const { sinceMs } = current;
+  return { current: null, past: withSpans(past, [[sinceMs, Math.max(Math.ceil(atMs), sinceMs + 1)]]) };
 }
 
 /** What two observers know together. A pause that the other has seen end is over. */

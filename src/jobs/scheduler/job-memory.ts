@@ -10,7 +10,7 @@ import { underCommandLock } from "../records/bookkeeping-request.ts";
 import { registerJob } from "../records/job-directory.ts";
 import { scheduledBy } from "../records/job-history.ts";
 import { claimTtlMs, type RunOutcome } from "../records/job-records.ts";
-import { mergedPauses, type Pauses } from "../records/pauses.ts";
+import { mergedPauses, type Pauses, resumedAt } from "../records/pauses.ts";
 import { announce, openTriggerLog } from "../records/trigger-log.ts";
 import type { JobSettings } from "./job-settings.ts";
 
@@ -95,7 +95,9 @@ export class JobMemory {
   async #restore(seen: Pauses): Promise<Pauses> {
     const { requests, records, name, storedName, warn } = this.#job;
     const stored = await records.readPauses();
-    const pauses = mergedPauses(stored, seen);
+    const unpausedMs = await records.readUnpausedMs();
+    const isResumed = unpausedMs > (seen.current?.storedMs ?? Infinity);
+    const pauses = mergedPauses(stored, isResumed ? resumedAt(seen, unpausedMs) : seen);
     await records.writePauses(stored, pauses, requests.client);
     const restored: string[] = [];
     if (pauses.current !== stored.current) {
