@@ -320,3 +320,23 @@ test("a tick reaches its callback or onError, at whichever step a shutdown meets
     assert.ok(runs.length + reports.length > 0, `the tick was lost by a shutdown after ${delayMs} ms`);
   }
 });
+
+test("whichever schedule remains after a deploy, no tick of the other is missed or overdue", async () => {
+  const [frequent, nightly] = ["*/10 * * * *", NIGHTLY.cron];
+  for (const [before, after, overlapEnd, isRolledBack, checkedAt] of [
+    [frequent, nightly, "04T02:01", false, "04T02:45"],
+    [frequent, nightly, "04T02:01", true, "04T03:45"],
+    [nightly, "5-59/10 * * * *", "04T03:01", false, "04T03:07"],
+    [nightly, "5-59/10 * * * *", "04T03:01", true, "04T03:45"],
+  ]) {
+    const { operator, errors, start, until } = await createService();
+    const [old, fresh] = [await start({ cron: before }), await start({ cron: after })];
+    await until(overlapEnd);
+    await (isRolledBack ? fresh : old).close();
+    await until(checkedAt);
+    const cron = isRolledBack ? before : after;
+    const { schedule, isOverdue } = await describeJob(operator, "job");
+    await start({ cron });
+    assert.deepEqual([schedule.cron, isOverdue, errors], [cron, false, []]);
+  }
+});

@@ -15,6 +15,7 @@ import { exitCodeOf } from "../records/job-history.ts";
 import { JobRecords, mayHaveExpired } from "../records/job-records.ts";
 import { checkSchedule, isManual, type JobAttempt, reportLostWork } from "./job-attempt.ts";
 import { attributed, type Selection } from "./period-status.ts";
+import { scheduleToRecord } from "./recorded-schedule.ts";
 import { retryStep, type StepLimits } from "./step-retries.ts";
 import { keepHistory, RunRecorder } from "./run-recorder.ts";
 import type { LockedRun } from "./locked-run.ts";
@@ -119,7 +120,8 @@ async function prepare<T>(run: LockedRun, limits: StepLimits, attempt: JobAttemp
   if (!backfill) warn(await checkSchedule(run, attempt, state, false));
   warn(warnings.excessiveDelay(name, occurrence));
   warn(warnings.aheadOfTime(name, occurrence, clock.wallMs()));
-  const recorder = new RunRecorder(run, state, attempt, missed);
+  const recorded = await scheduleToRecord(occurrence, scheduler, history);
+  const recorder = new RunRecorder(run, state, attempt, missed, recorded);
   await recorder.recordStart(limits);
   await recorder.claims.includeTrigger(limits);
   return recorder;

@@ -21,6 +21,7 @@ import type { StoredRun } from "../records/recent-runs.ts";
 import { retryStep, type StepLimits } from "./step-retries.ts";
 import type { JobAttempt } from "./job-attempt.ts";
 import type { LockedRun } from "./locked-run.ts";
+import type { RecordedSchedule } from "./recorded-schedule.ts";
 import { RunClaims } from "./run-claims.ts";
 import { DAY_MS } from "../calendar/time-zone.ts";
 
@@ -40,7 +41,13 @@ export class RunRecorder {
   #stopRecord: Promise<void> | undefined;
 
   /** `missed` are the ticks before this run that the history does not list yet. */
-  constructor(run: LockedRun, state: JobState, attempt: JobAttempt<unknown>, missed: readonly MissedTicks[]) {
+  constructor(
+    run: LockedRun,
+    state: JobState,
+    attempt: JobAttempt<unknown>,
+    missed: readonly MissedTicks[],
+    recorded: RecordedSchedule | undefined,
+  ) {
     const { scheduler, retryFailed } = attempt;
     const startedBy = scheduler && (scheduler.trigger ? "trigger" : "tick");
     const mode = {
@@ -54,6 +61,8 @@ export class RunRecorder {
     const period = { ...occurrence.period, key: scheduler?.trigger?.runKey ?? occurrence.period.key };
     const previous = state.history === null ? undefined : withMissedTicks(state.history.value, missed, client);
     let history = afterStart(previous, name, { ...occurrence, period }, start, mode);
+    // A late run leaves the schedule alone.
+    if (history.schedule === occurrence.schedule) history = { ...history, ...recorded };
     // A flush deletes what the start of the schedule has recorded, and so does a run of the previous release.
     if (mode.startedBy === "tick") history = scheduledBy(history, requests.engine.traits);
     // A run key must not replace a schedule that is known only from a client without a history, either.
