@@ -340,3 +340,15 @@ test("whichever schedule remains after a deploy, no tick of the other is missed 
     assert.deepEqual([schedule.cron, isOverdue, errors], [cron, false, []]);
   }
 });
+
+test("the report of a tick before a pause does not advise a trigger, which would run a later tick", async () => {
+  const { operator, errors, start, until } = await downUntil("04T12:00");
+  await pauseJob(operator, "job");
+  await until("06T12:00");
+  await start();
+  assert.deepEqual(
+    errors.map(({ last }) => last),
+    ["2027-01-04T03:00:00Z"],
+  );
+  assert.doesNotMatch(errors[0].message, /trigger/);
+});

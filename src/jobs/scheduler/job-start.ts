@@ -216,8 +216,8 @@ async function movedTick(
   );
 }
 
-function includes({ ticks, first }: MissedTicks, { startMs }: Tick): boolean {
-  return startMs >= first.startMs && ticks(startMs, EXACT).startMs === startMs;
+function includes({ ticks, first, last }: MissedTicks, { startMs }: Tick): boolean {
+  return startMs >= first.startMs && startMs <= last.startMs && ticks(startMs, EXACT).startMs === startMs;
 }
 
 /** A tick between two others stays in the range. */
