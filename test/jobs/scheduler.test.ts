@@ -53,7 +53,13 @@ test("an outage is retried until the next tick, and then reported", async () => 
   await clock.advance(3 * HOUR - MINUTE);
   link.isDown = false;
   await clock.advance(2 * MINUTE);
-  assert.deepEqual([times(), reports], [["02:00", "03:00"], ["ENGINE_UNAVAILABLE"]]);
+  assert.deepEqual(
+    [times(), reports],
+    [
+      ["02:00", "03:00"],
+      ["ENGINE_UNAVAILABLE", "MISSED_TICK"],
+    ],
+  );
 });
 
 const FAULTS = {

@@ -30,13 +30,8 @@ export function reportMissed(
   const { first, last } = missed;
   const { startMs = Infinity, endMs = -Infinity } = job.lastReported ?? {};
   if (first.startMs >= startMs && last.endMs <= endMs) return;
-  noteReported(job, first.startMs, last.endMs);
+  job.lastReported = { startMs: endMs === first.startMs ? startMs : first.startMs, endMs: last.endMs };
   job.fail(new MissedTickError(message, first.key, last.key), first);
-}
-
-export function noteReported(job: ScheduledJob, startMs: number, endMs: number): void {
-  const { lastReported } = job;
-  job.lastReported = { startMs: lastReported?.endMs === startMs ? lastReported.startMs : startMs, endMs };
 }
 
 /** The rules that the attempts of ticks and of triggers have in common. */

@@ -14,7 +14,7 @@ import { type Occurrence, occurrenceAt } from "../calendar/schedule.ts";
 import { SCHEDULER } from "../run/scheduled-jobs.ts";
 import { inTickLane } from "./lanes.ts";
 import { maxPollMsOf, type Next, poll } from "./polling.ts";
-import { commonRules, noteReported, reportMissed, type ScheduledJob } from "./scheduled-job.ts";
+import { commonRules, reportMissed, type ScheduledJob } from "./scheduled-job.ts";
 import { judgeTick, MAY_HAVE_RUN } from "./tick-gate.ts";
 import { decide, stateOf, type TickFacts } from "./tick-decision.ts";
 import { WatchedCallback } from "./watched-callback.ts";
@@ -201,8 +201,8 @@ export class TickRun {
     return { pauseMs: this.#job.retryDelayMs ?? 2 * this.#retryDelayMs };
   }
 
+  /** Another replica may have run the tick. If none has, the next run reports it as missed. */
   #reportUnstarted(error: unknown): void {
-    noteReported(this.#job, this.#tick.startMs, this.#tick.endMs);
     this.#job.fail(error, this.#tick);
   }
 
