@@ -100,3 +100,17 @@ test("a resumption that finds no pause neither excuses a tick nor ends a later p
   await until("05T04:00");
   assert.deepEqual(runs, ["01-04"]);
 });
+
+test("a flush does not bring back a pause that the previous release has ended", async () => {
+  const { world, operator, start, until } = await createService();
+  await until("04T02:59");
+  await start({ host: { isRemote: true } });
+  await until("04T03:01");
+  await pauseJob(operator, "job");
+  await world.advance(MINUTE);
+  await RELEASES.previous.resumeJob(await world.open(RELEASES.previous), "job");
+  await world.advance(6_000);
+  await world.flush();
+  await world.advance(MINUTE);
+  assert.equal((await describeJob(operator, "job")).isPaused, false);
+});

@@ -77,12 +77,19 @@ class TriggerWatch {
       for (const job of this.#listeners.keys()) if (mayHaveChanged(job.storedName)) this.#unread.add(job);
       this.#seen = log.at(-1);
     }
+    // The previous release does not announce a resumption, and a flush would bring the pause back.
+    const paused = [...this.#listeners.keys()].filter(({ memory }) => memory.isPaused);
+    await Promise.all(paused.map((job) => inTurn(this.#requests, () => this.#checkPause(job))));
     const reads = [...this.#unread].map((job) => inTurn(this.#requests, () => this.#read(job)));
     return (await Promise.allSettled(reads)).every(({ status }) => status === "fulfilled");
   }
 
+  async #checkPause(job: ScheduledJob): Promise<void> {
+    if (!job.stop.aborted && (await job.records.readPause()) === null) this.#unread.add(job);
+  }
+
   async #read(job: ScheduledJob): Promise<void> {
-    if (job.stop.aborted) return;
+    if (job.stop.aborted) return void this.#unread.delete(job);
     await job.memory.refresh();
     const trigger = await job.records.readTrigger(this.#requests.clock.wallMs());
     this.#unread.delete(job);
