@@ -352,3 +352,37 @@ test("the report of a tick before a pause does not advise a trigger, which would
   );
   assert.doesNotMatch(errors[0].message, /trigger/);
 });
+
+test("the catch-up skips a tick after a trigger of the previous release, unless that failed with retryFailed", async () => {
+  for (const [retryFailed, work, expected] of [
+    [false, () => {}, ["01-04"]],
+    [false, fail, ["01-04"]],
+    [true, () => {}, ["01-04"]],
+    [true, fail, ["01-04", "01-05"]],
+  ]) {
+    const { world, runs, start, until } = await createService();
+    const first = await start({ retryFailed });
+    await until("04T04:00");
+    await first.close();
+    await until("05T03:10");
+    // The call with which that release runs a trigger.
+    const old = await world.open(RELEASES.previous);
+    await Promise.allSettled([old.oncePer("job", { period: DAY, runKey: "trigger-1", onWarning() {} }, work)]);
+    await start({ retryFailed });
+    assert.deepEqual(runs, expected);
+  }
+});
+
+test("a trigger that succeeds on the previous release ends the retries of a running replica", async () => {
+  const { world, runs, start, until } = await createService();
+  const options = { retryFailed: true, retryDelayMs: HOUR };
+  await start({ ...options, triggerPollMs: 0 }, fail);
+  await until("04T03:10");
+  const old = await start({ ...options, catchUpMs: 0 }, undefined, RELEASES.previous);
+  await RELEASES.previous.triggerJob(await world.open(RELEASES.previous), "job");
+  await until("04T03:20");
+  await old.close();
+  assert.equal(runs.length, 2);
+  await until("04T12:00");
+  assert.equal(runs.length, 2);
+});
