@@ -57,6 +57,7 @@ export interface Operations {
   setMarker(name: string, ttlMs: number, client: Client): Promise<void>;
   getMarker(name: string): Promise<Marker | null>;
   deleteMarker(name: string): Promise<void>;
+  sinceLossMs(name: string): Promise<number>;
   intactMs(name: string): Promise<number | undefined>;
   /** Returns the next page of a listing; an empty page marks the end. */
   names(list: number, prefix: string, wanted: RegExp | undefined): Promise<readonly string[]>;

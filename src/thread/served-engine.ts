@@ -156,6 +156,10 @@ export class ServedEngine implements Operations {
     await this.#open.engine.markers?.delete(name);
   }
 
+  async sinceLossMs(name: string): Promise<number> {
+    return (await this.#open.engine.sinceLossMs?.(name)) ?? Infinity;
+  }
+
   async intactMs(name: string): Promise<number | undefined> {
     return await intactMs(this.#open.engine, name);
   }

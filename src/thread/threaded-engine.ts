@@ -119,6 +119,10 @@ export class ThreadedEngine implements Engine {
   }
 
   /** @internal */
+  async sinceLossMs(name: string): Promise<number> {
+    return await (await this.#running()).call("sinceLossMs", name);
+  }
+
   async intactMs(name: string): Promise<number | undefined> {
     return await (await this.#running()).call("intactMs", name);
   }

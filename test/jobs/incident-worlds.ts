@@ -79,6 +79,7 @@ export function memoryWorld(seed: number) {
           watch(name, name === TRIGGER_LOG ? () => host.after(replica.noticeMs, changed) : changed);
       }
       engine.intactMs = async () => clock.monotonicMs() - flushedAtMs;
+      engine.sinceLossMs = engine.intactMs;
       return await release.connect(engine, replica.defaults);
     },
     crash() {},

@@ -114,3 +114,14 @@ test("a flush does not bring back a pause that the previous release has ended", 
   await world.advance(MINUTE);
   assert.equal((await describeJob(operator, "job")).isPaused, false);
 });
+
+test("a claim is restored after a restart from a snapshot that has the trigger log", async () => {
+  const { world, operator, runs, start, until } = await createService();
+  await until("04T02:59");
+  await start({ retryFailed: true, host: { isRemote: true } });
+  await until("04T03:01");
+  await world.flush({ spares: (name) => !name.includes("cron@") });
+  await world.advance(6_000);
+  await start({ retryFailed: true });
+  assert.deepEqual([runs, (await operator.jobStatus("job")).outcome], [["01-04"], "succeeded"]);
+});

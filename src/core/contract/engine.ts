@@ -211,6 +211,11 @@ export interface Engine {
   /** Optional: storage for the records of scheduled jobs. Without it, a record is a minimum hold (`traits.minHold`). */
   readonly markers?: Markers | undefined;
   /**
+   * The time since the last loss of data that the client already knows of; `Infinity` without one. It sends no command.
+   * @internal
+   */
+  sinceLossMs?(name: string): Promise<number>;
+  /**
    * For how long the store is known to have lost no record of this name. Undefined if it can lose one unnoticed. Without
    * this method, the traits decide.
    * @internal

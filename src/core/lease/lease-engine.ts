@@ -161,6 +161,11 @@ export class LeaseEngine implements Engine {
   }
 
   /** @internal */
+  async sinceLossMs(name: string): Promise<number> {
+    return this.#store.gateOf?.(name)?.sinceLossMs() ?? Infinity;
+  }
+
+  /** @internal */
   async intactMs(name: string): Promise<number | undefined> {
     const store = this.#store;
     const gate = store.gateOf?.(name);

@@ -117,6 +117,10 @@ export class ManagedEngine implements Engine {
   }
 
   /** @internal */
+  sinceLossMs(name: string): Promise<number> {
+    return this.#call(async () => (await this.#engine.sinceLossMs?.(name)) ?? Infinity);
+  }
+
   intactMs(name: string): Promise<number | undefined> {
     return this.#call(() => intactMs(this.#engine, name));
   }

@@ -9,6 +9,9 @@ import type { ScheduledJob } from "./scheduled-job.ts";
 
 export const DEFAULT_POLL_MS = 5_000;
 
+/** Two readings of the time of one loss differ by their latency. */
+const SAME_LOSS_MS = 1_000;
+
 const watches = new WeakMap<Requests, TriggerWatch>();
 
 /**
@@ -28,6 +31,8 @@ class TriggerWatch {
   readonly #unread = new Set<ScheduledJob>();
   /** The last entry of the log at the last poll. */
   #seen: string | undefined;
+  /** The last loss that the engine had seen at the last poll. Monotonic. */
+  #lossAtMs = -Infinity;
   #isPolling = false;
   /** Ends the pause after the current poll. */
   #wakeUp = new AbortController();
@@ -77,11 +82,21 @@ class TriggerWatch {
       for (const job of this.#listeners.keys()) if (mayHaveChanged(job.storedName)) this.#unread.add(job);
       this.#seen = log.at(-1);
     }
+    if (await this.#hasNewLoss()) for (const job of this.#listeners.keys()) this.#unread.add(job);
     // The previous release does not announce a resumption, and a flush would bring the pause back.
     const paused = [...this.#listeners.keys()].filter(({ memory }) => memory.isPaused);
     await Promise.all(paused.map((job) => inTurn(this.#requests, () => this.#checkPause(job))));
     const reads = [...this.#unread].map((job) => inTurn(this.#requests, () => this.#read(job)));
     return (await Promise.allSettled(reads)).every(({ status }) => status === "fulfilled");
+  }
+
+  /** A restart or a failover can lose the latest records and keep the log. The connection that read it has seen that. */
+  async #hasNewLoss(): Promise<boolean> {
+    const { clock, engine } = this.#requests;
+    const sinceLossMs = await engine.sinceLossMs(TRIGGER_LOG);
+    const previousMs = this.#lossAtMs;
+    this.#lossAtMs = clock.monotonicMs() - sinceLossMs;
+    return this.#lossAtMs > previousMs + SAME_LOSS_MS;
   }
 
   async #checkPause(job: ScheduledJob): Promise<void> {
