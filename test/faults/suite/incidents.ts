@@ -65,6 +65,8 @@ export class Incidents implements Injector {
       (_, index) => writers[(this.#rounds + index) % writers.length],
     );
     const occupation = { ttlMs: leases * this.#deployment.ttlMs, forMs: this.#holdMs };
+    // The last pause is longer for a long lease, and the checks do not expect its holders to wait.
+    if (leases > 1) await untilOpen(this.closures.at(-1), occupation.ttlMs);
     const [frozenName] = await Promise.all(
       [frozen, running].map((holder) => this.#contest(this.#newName(affects), holder, contenders, occupation)),
     );
