@@ -30,6 +30,8 @@ export interface SendOptions extends CallEvents {
   readonly priority?: Priority;
   /** Whether the caller retries with backoff. Waiting here for a Cluster to recover would multiply its attempts. */
   readonly isRetriedByCaller?: boolean;
+  /** Called if a node of a Cluster has passed the command on to another. */
+  readonly onRedirected?: () => void;
   /** Returns the command's last arguments when it is written, which can be long after the call. */
   readonly lateArgs?: () => readonly string[];
 }
@@ -433,6 +435,7 @@ export class RedisClient {
       this.onRedirection?.(address);
     }
     if (code === "MOVED" || code === "ASK") {
+      failed.options.onRedirected?.();
       // An empty host stands for that of the redirecting node.
       const next = /^:\d+$/.test(target) ? address.replace(/:\d+$/, target) : target;
       return await this.#send({ ...operation, isAsking: code === "ASK" }, next);

@@ -122,9 +122,11 @@ export class RedisStore implements LeaseStore {
   request(request: LeaseRequest, delivery: Delivery): Promise<Answer>;
   request(request: LeaseRequest, delivery?: Delivery): Promise<Answer> {
     this.gateOf(request.name)?.prefetch();
-    const policyCheck = this.#protection?.check(this.#key(request.name));
+    const key = this.#key(request.name);
+    const policyCheck = this.#protection?.check(key);
+    const seal = this.#recovery?.sealOf(key) ?? [];
     const answered = this.#request(request, delivery).then(
-      (answer) => answer ?? this.#requestAfterFlush(request, delivery),
+      (answer) => answer ?? this.#requestAfterFlush(request, delivery, seal),
       this.#noteSharding,
     );
     // Both share a round trip. The engine withdraws a request that is rejected.
@@ -149,8 +151,12 @@ export class RedisStore implements LeaseStore {
     return answered;
   }
 
-  async #requestAfterFlush(request: LeaseRequest, delivery: Delivery | undefined): Promise<Answer> {
-    await this.#recovery?.reopened(request.name);
+  async #requestAfterFlush(
+    request: LeaseRequest,
+    delivery: Delivery | undefined,
+    seal: readonly string[],
+  ): Promise<Answer> {
+    await this.#recovery?.reopened(request.name, seal);
     // The roll call has replaced this request with a new one.
     if (this.#open.events.requests?.has(request.requestId) === false) return { state: "gone", reason: "expired" };
     const answer = await this.#request(request, delivery);

@@ -93,16 +93,29 @@ const CASES = {
   "a loss that only the client remembers": [{ local: seen(), remembered: seen({ loss: failover }) }, failover],
   "statistics that have changed without a flush": [{ master: flushed, local: seen(), remembered: seen() }],
   "a flush that a migrating local marker has outlasted": [
-    { master: { flushMark: 2e9 }, local: seen({ flushMark: 1e9 }), routed: seen({ flushMark: undefined }) },
+    {
+      hasLocalMoved: true,
+      master: { flushMark: 2e9 },
+      local: seen({ flushMark: 1e9 }),
+      routed: seen({ flushMark: undefined }),
+    },
     loss("flush", NOW),
     true,
   ],
   "such a flush that the routed marker has recorded": [
-    { master: { flushMark: 2e9 }, local: seen(), routed: seen({ flushMark: 2e9, loss: loss("restart", EARLIER) }) },
+    {
+      hasLocalMoved: true,
+      master: { flushMark: 2e9 },
+      local: seen(),
+      routed: seen({ flushMark: 2e9, loss: loss("restart", EARLIER) }),
+    },
     loss("restart", EARLIER),
   ],
-  "a failed flush after a recorded one": [{ master: { flushMark: 1e9 + 9 }, local: seen({ flushMark: 1e9 + 5 }) }],
-  "a reset of the statistics": [{ local: seen({ flushMark: 1e9 }) }],
+  "a failed flush after a recorded one": [
+    { hasLocalMoved: true, master: { flushMark: 1e9 + 9 }, local: seen({ flushMark: 1e9 + 5 }) },
+  ],
+  "a reset of the statistics": [{ hasLocalMoved: true, local: seen({ flushMark: 1e9 }) }],
+  "a flush of another database": [{ master: { flushMark: 1e9 }, local: seen() }],
   "an upgrade after an earlier flush": [{ master: flushed, routed: seen({ flushMark: undefined }) }],
   "resharding after an earlier flush": [{ master: flushed, routed: seen(flushed) }],
   "resharding after a reset of the statistics": [

@@ -93,7 +93,7 @@ test("a flush breaks the seal, and the routed marker stores it as a restart", as
   const { keys, client, stateOf, flush } = createCluster();
   const recovery = await client();
   flush("cmdstat_flushall:calls=3,usec=20,failed_calls=1\r\ncmdstat_flushdb:calls=1,usec=5");
-  await recovery.reopened("a");
+  await recovery.reopened("a", recovery.sealOf("key"));
   assert.deepEqual([recovery.gateOf("a").closedMs(0), recovery.sealOf("key")], [30_000, [LOCAL, keys.get(LOCAL)]]);
   assert.equal(keys.get(ROUTED), `open r1 - ${START} restart ${START} 3000000025 0 `);
   assert.deepEqual([await stateOf(recovery), recovery.sealOf("key")], ["flush 30", [LOCAL, keys.get(LOCAL)]]);
@@ -102,9 +102,19 @@ test("a flush breaks the seal, and the routed marker stores it as a restart", as
 test("a seal that a script cannot confirm is left out until the next check", async () => {
   const { client, stateOf } = createCluster();
   const recovery = await client();
-  await recovery.reopened("a");
+  await recovery.reopened("a", recovery.sealOf("key"));
   assert.deepEqual(recovery.sealOf("key"), []);
   assert.deepEqual([await stateOf(recovery), recovery.sealOf("key").length], ["open", 2]);
+});
+
+test("a late refusal of an earlier seal leaves the current one in use", async () => {
+  const { client, stateOf, flush } = createCluster();
+  const recovery = await client();
+  const sent = recovery.sealOf("key");
+  flush("");
+  await stateOf(recovery);
+  await recovery.reopened("a", sent);
+  assert.equal(recovery.sealOf("key").length, 2);
 });
 
 test("an empty node at the address of a known master counts as its restart", async () => {

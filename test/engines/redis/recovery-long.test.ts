@@ -211,10 +211,10 @@ test(
     await target.command("CLUSTER", "SETSLOT", hashSlot(local), "IMPORTING", sourceId);
     await source.command("CLUSTER", "SETSLOT", hashSlot(local), "MIGRATING", targetId);
     await source.command("MIGRATE", "127.0.0.1", target.port, local, 0, 5_000, "AUTH", REDIS_ADMIN_PASSWORD);
+    // The client learns of the migration with its next check.
+    await sleep(1_100);
     await grantsAtOnce(locks, NAMES[0]);
     await source.command("FLUSHALL");
-    // The script cannot read that marker, so the flush waits for the next check.
-    await sleep(1_100);
     await assertPaused(locks, NAMES[0], "flush");
   }),
 );

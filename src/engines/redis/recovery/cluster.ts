@@ -35,8 +35,8 @@ export class ClusterRecovery implements Recovery {
     return this.#masters.get(this.#redis.masterOf(key))?.seal ?? [];
   }
 
-  reopened(name: string): Promise<void> {
-    return this.#masterOf(name).sealBroken();
+  reopened(name: string, seal: readonly string[]): Promise<void> {
+    return this.#masterOf(name).sealBroken(seal);
   }
 
   /** A master that cannot be checked now is checked before its first grant. */

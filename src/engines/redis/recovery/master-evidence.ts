@@ -49,7 +49,8 @@ export class MasterEvidence {
   async readMaster(): Promise<{ readonly state: MasterState; readonly local: Reading } | undefined> {
     const key = this.#findLocalKey();
     if (key === undefined) return undefined;
-    const reading = this.markers.read(key);
+    // While the Cluster is down, each attempt of a request starts another check.
+    const reading = this.markers.read(key, { isRetriedByCaller: true });
     // The master's role explains a failure better, and a master without an identity needs no marker.
     reading.catch(() => {});
     const [server, replication, statistics] = await Promise.all([
@@ -78,6 +79,7 @@ export class MasterEvidence {
       master: { ...state, flushMark },
       localKey: local.key,
       local: local.sighting,
+      hasLocalMoved: local.wasRedirected,
       routed: routed === undefined ? "unreachable" : routed.sighting,
       remembered,
     };

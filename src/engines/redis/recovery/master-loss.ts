@@ -45,6 +45,8 @@ export interface Evidence {
   readonly localKey: string;
   /** The marker on the master itself, which a flush deletes together with the locks. */
   readonly local: Sighting | undefined;
+  /** While its slot migrates, the local marker can be on another master, where it outlasts a flush. */
+  readonly hasLocalMoved: boolean;
   /** The marker that any master may store. It outlasts resharding. */
   readonly routed: Sighting | "unreachable" | undefined;
   /** The local marker as this client last knew it. */
@@ -87,13 +89,12 @@ function replacement({ master, routed, nowMs }: Evidence, sightings: readonly Si
 }
 
 /** A flush that the sightings may not reflect. No server records its time either. */
-function flush({ master, localKey, local, routed, remembered, nowMs }: Evidence): DatedLoss | undefined {
+function flush({ master, localKey, local, hasLocalMoved, routed, remembered, nowMs }: Evidence): DatedLoss | undefined {
   const knewMarker = remembered?.key === localKey && remembered.runId === master.runId;
   if (local !== undefined) {
-    // While its slot migrates, the marker can be on another master, where it outlasts a flush.
     const count = flushCountOf(master);
     const isKnownCount = [local, routed].some((each) => typeof each === "object" && flushCountOf(each) === count);
-    if (count > 0 && !isKnownCount) return { cause: "flush", atMs: nowMs };
+    if (hasLocalMoved && count > 0 && !isKnownCount) return { cause: "flush", atMs: nowMs };
     // Another client has created it again, and may have had no evidence of the flush.
     const isRecreated = knewMarker && local.createdAt !== remembered.createdAt;
     return isRecreated ? { cause: "flush", atMs: local.createdAtMs } : undefined;

@@ -2,7 +2,7 @@
  * Reads and writes one marker of a Cluster master. It has the format that scripts/recovery/marker.lua describes. A Cluster
  * has no roll call, so the field `deadline` stores `MasterState.flushMark` instead.
  */
-import { type RedisClient, RedisReplyError } from "../../../clients/redis/index.ts";
+import { type RedisClient, RedisReplyError, type SendOptions } from "../../../clients/redis/index.ts";
 import type { Loss } from "../../../core/contract/recovery-gate.ts";
 import type { Clock } from "../../../runtime/clock.ts";
 import { SWAP_MARKER } from "../scripts.ts";
@@ -22,6 +22,8 @@ export interface Reading {
   /** The time of its loss, or 0. This and `serverTime` are microseconds on the clock of the marker's server. */
   readonly lossAt: number;
   readonly serverTime: number;
+  /** Whether another master than the expected one has responded, as while the key's slot migrates. */
+  readonly wasRedirected: boolean;
   /** When the command was sent. Monotonic. */
   readonly sentAtMs: number;
 }
@@ -35,8 +37,8 @@ export class MasterMarkers {
     this.#clock = clock;
   }
 
-  read(key: string): Promise<Reading> {
-    return this.#swap(key, "", "");
+  read(key: string, options?: SendOptions): Promise<Reading> {
+    return this.#swap(key, "", "", options);
   }
 
   /**
@@ -47,13 +49,15 @@ export class MasterMarkers {
     return text === reading.text ? reading : await this.#swap(reading.key, reading.text, text);
   }
 
-  async #swap(key: string, expected: string, replacement: string): Promise<Reading> {
+  async #swap(key: string, expected: string, replacement: string, options?: SendOptions): Promise<Reading> {
     const sentAtMs = this.#clock.monotonicMs();
-    const reply = await through(this.#redis, BACKGROUND)(SWAP_MARKER, [key], () => [expected, replacement]).catch(
-      (error: unknown) => Promise.reject(explainDenial(error, key)),
+    let wasRedirected = false;
+    const run = through(this.#redis, { ...BACKGROUND, ...options, onRedirected: () => (wasRedirected = true) });
+    const reply = await run(SWAP_MARKER, [key], () => [expected, replacement]).catch((error: unknown) =>
+      Promise.reject(explainDenial(error, key)),
     );
     const [time, text] = reply as [string, string];
-    return parse({ key, text, serverTime: Number(time), sentAtMs }, this.#clock.monotonicMs());
+    return parse({ key, text, serverTime: Number(time), sentAtMs, wasRedirected }, this.#clock.monotonicMs());
   }
 }
 

@@ -1,6 +1,6 @@
 /** The gate of one Cluster master. Its checks keep the master's markers up to date. */
 import type { RedisClient } from "../../../clients/redis/index.ts";
-import { type Loss, RecoveryGate } from "../../../core/contract/recovery-gate.ts";
+import { type ExpectLoss, type Loss, RecoveryGate } from "../../../core/contract/recovery-gate.ts";
 import { sleep, systemClock } from "../../../runtime/clock.ts";
 import { toEngineError } from "../errors.ts";
 import type { RecoveryOptions } from "./marker.ts";
@@ -47,7 +47,7 @@ export class Master {
     closing: AbortSignal,
   ) {
     this.nodeId = redis.nodeIdOf(address);
-    this.gate = new RecoveryGate(options.clock, options.recoveryMs, () => this.#check());
+    this.gate = new RecoveryGate(options.clock, options.recoveryMs, (expectLoss) => this.#check(expectLoss));
     this.#redis = redis;
     this.#evidence = new MasterEvidence(redis, address, options);
     this.#needsStartup = mayBeReplacement;
@@ -65,13 +65,12 @@ export class Master {
     return this.#options.clock.monotonicMs() - this.#latest.guardedSinceMs;
   }
 
-  /** Called when request.lua has found another marker than the seal describes. */
-  async sealBroken(): Promise<void> {
-    const broken = this.seal.join();
+  /** Called when request.lua has found another marker than `sent` describes. */
+  async sealBroken(sent: readonly string[]): Promise<void> {
     this.gate.invalidate();
     await this.gate.refresh(this.#options.clock.monotonicMs());
     // The service's scripts cannot see the marker. Without the seal, requests pass until the next check.
-    if (this.seal.join() === broken) this.seal = [];
+    if (this.seal.join() === sent.join()) this.seal = [];
   }
 
   /**
@@ -93,11 +92,13 @@ export class Master {
     }
   }
 
-  async #check(): Promise<Loss | undefined> {
+  async #check(expectLoss: ExpectLoss): Promise<Loss | undefined> {
     try {
       const found = await this.#evidence.readMaster();
       if (found === undefined) return undefined;
       const { state, local } = found;
+      // request.lua cannot read a marker that has moved, so each grant needs a check of its own.
+      if (local.wasRedirected) expectLoss(local.sentAtMs + 1);
       if (!this.#isUnchanged(state, local)) return this.#lossOf(await this.#compareAfterStartup(state, local));
       this.#useSeal(local);
       // An earlier check could not reach the routed marker. Grants do not wait for it again.

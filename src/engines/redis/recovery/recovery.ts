@@ -12,7 +12,7 @@ export interface Recovery {
   guardedMs(name: string): number | undefined;
   /** The further arguments with which request.lua notices a flush of the server that has `key`. */
   sealOf(key: string): readonly string[];
-  /** Called when request.lua has refused `name` because of the marker. Resolves when the request may be sent again. */
-  reopened(name: string): Promise<void>;
+  /** Called when request.lua has refused a request with `seal` because of the marker. Resolves when it may be sent again. */
+  reopened(name: string, seal: readonly string[]): Promise<void>;
   close(): Promise<void>;
 }
