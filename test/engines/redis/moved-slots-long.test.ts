@@ -73,7 +73,7 @@ test(
     const { first, second } = await startCluster(t);
     const [name = "", pool = ""] = namesInSlots(1, 2);
     // Such a client treats the node as a standalone server.
-    const locks = await locksOn(t, first);
+    const locks = await locksOn(t, first, { accept: ["cluster"] });
     const held = [await locks.acquire(name), await locks.semaphore(pool, { permits: 2 }).acquire()];
     await first.command("CLUSTER", "SETSLOT", 0, "MIGRATING", String(await second.command("CLUSTER", "MYID")));
 
