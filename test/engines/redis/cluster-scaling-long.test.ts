@@ -12,7 +12,7 @@ import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
 import { redis } from "../../../src/engines/redis/index.ts";
 import { connect } from "../../../src/index.ts";
 import { ioredis, LIBRARIES, REDIS_4 } from "../../clients/redis/clients.ts";
-import { aborted, eventually, incident, locksOn, locksOver, server, sleep, within } from "./stage.ts";
+import { aborted, eventually, incident, keysOn, locksOn, locksOver, server, sleep, within } from "./stage.ts";
 
 /** Their slots belong to the first and the last of three masters. */
 const [ON_FIRST, ON_LAST] = ["b", "a"];
@@ -276,6 +276,6 @@ test(
     await sleep(2_000);
     assert.equal(await clients[0].tryAcquire(ON_FIRST), null);
     for (const locks of clients.slice(1)) await locks.acquire(ON_FIRST, { mode: "shared" });
-    assert.deepEqual((await added.command("KEYS", "*")).sort(), ["holdfast-app:holdfast:{b}", "holdfast:{b}"]);
+    assert.deepEqual((await keysOn([added])).sort(), ["holdfast-app:holdfast:{b}", "holdfast:{b}"]);
   }),
 );

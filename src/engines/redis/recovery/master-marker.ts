@@ -38,7 +38,7 @@ export class MasterMarkers {
   }
 
   read(key: string, options?: SendOptions): Promise<Reading> {
-    return this.#swap(key, "", "", options);
+    return this.#swap(key, "", "", { ...BACKGROUND, ...options });
   }
 
   /**
@@ -46,13 +46,15 @@ export class MasterMarkers {
    * is afterwards.
    */
   async replace(reading: Reading, text: string): Promise<Reading> {
-    return text === reading.text ? reading : await this.#swap(reading.key, reading.text, text);
+    if (text === reading.text) return reading;
+    // Without a priority, it waits for an outdated slot map to be read again, and so never reaches a removed node.
+    return await this.#swap(reading.key, reading.text, text, { background: true });
   }
 
-  async #swap(key: string, expected: string, replacement: string, options?: SendOptions): Promise<Reading> {
+  async #swap(key: string, expected: string, replacement: string, options: SendOptions): Promise<Reading> {
     const sentAtMs = this.#clock.monotonicMs();
     let wasRedirected = false;
-    const run = through(this.#redis, { ...BACKGROUND, ...options, onRedirected: () => (wasRedirected = true) });
+    const run = through(this.#redis, { ...options, onRedirected: () => (wasRedirected = true) });
     const reply = await run(SWAP_MARKER, [key], () => [expected, replacement]).catch((error: unknown) =>
       Promise.reject(explainDenial(error, key)),
     );
