@@ -30,6 +30,8 @@ interface EnvFile {
   readonly isCut: (name: string) => boolean;
   /** Whether an invisible character or an invalid byte makes the parser skip the variable's last assignment. */
   readonly isObscured: (name: string) => boolean;
+  /** Whether the parser found no closing quote, and so kept the opening one and only the first line. */
+  readonly isUnclosed: (name: string) => boolean;
   readonly isSingleQuoted: (name: string) => boolean;
 }
 
@@ -67,6 +69,8 @@ function valueProblem(file: EnvFile, name: string): string | undefined {
   const value = file.variables[name] ?? "";
   if (file.isObscured(name)) return "has an invisible character or invalid UTF-8 before its =. Retype the line.";
   if (file.isCut(name)) return `ends at an unquoted #. ${QUOTING_ADVICE} Put a space before a comment.`;
+  if (file.isUnclosed(name))
+    return `has an unclosed quote, or spans lines and contains its own quote. ${QUOTING_ADVICE}`;
   if (value.includes("${") && !file.isSingleQuoted(name)) {
     return "refers to another variable, which is not expanded. Write the complete value, or use single quotes for a literal ${…}.";
   }
@@ -141,6 +145,7 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
     isCut: (name) =>
       withoutComments[name]?.startsWith(`${variables[name]}\0`) === true ||
       isCutInQuotes(lineOf(name), variables[name] ?? ""),
+    isUnclosed: (name) => hasUnclosedQuote(lineOf(name), variables[name] ?? ""),
     isSingleQuoted: (name) => lineOf(name).startsWith("'") && !variables[name]?.startsWith("'"),
   };
 }
@@ -159,6 +164,14 @@ function isCutInQuotes(line: string, value: string): boolean {
   const isInWord = /\S$/.test(kept);
   const isQuoteInComment = parts.slice(partsInValue).some((part) => part.includes(quote));
   return WELL_QUOTED.test(kept) ? isInWord && isQuoteInComment : isInWord || isQuoteInComment;
+}
+
+/** `line` is the text that follows the `=`. The quote in `"a b" --flag` is closed, although the parser keeps it. */
+function hasUnclosedQuote(line: string, value: string): boolean {
+  const [quote] = /^["'`]/.exec(line) ?? [];
+  if (quote === undefined || !value.startsWith(quote) || line.startsWith(quote + quote)) return false;
+  const unescapedQuotes = value.replaceAll(`\\${quote}`, "").split(quote).length - 1;
+  return unescapedQuotes % 2 === 1;
 }
 
 function readEnvText(option: FileOption, path: string): string {

@@ -61,6 +61,12 @@ test("a value that would not arrive as written is refused by name, unless it is 
   const lines = {
     "A=s3cret#1": /unquoted #/,
     "A=#s3cret": /unquoted #/,
+    'A="s3cret': /unclosed quote/,
+    'A="s3cret\\"s3cret': /unclosed quote/,
+    'A="{\n  "s3cret": "b"\n}"': /unclosed quote/,
+    'A="{"a": "s3cret",\n"b": 1}"': /unclosed quote/,
+    "A='s3cret\nit's here\nlast'": /unclosed quote/,
+    "A=`s3cret\nmore": /unclosed quote/,
     "A=s3cret${B}": /not expanded/,
     [`A="'s3cret\${B}'"`]: /not expanded/,
     "A=s3cret\xe9": /not valid UTF-8/,
@@ -110,6 +116,11 @@ test("a # that a quote inside a quoted value exposes is refused, and a comment i
     [`'{"color":"#fff"}' # it's 100%`, '{"color":"#fff"}'],
     ['"{"a":1}" # JSON', '{"a":1}'],
     [String.raw`"a\"#b"#note`, String.raw`a\"#b`],
+    ['"-----BEGIN KEY-----\nYQ==\n-----END KEY-----\n"', "-----BEGIN KEY-----\nYQ==\n-----END KEY-----\n"],
+    [`'{\n  "a": "b"\n}'`, '{\n  "a": "b"\n}'],
+    ['"a b" --flag', '"a b" --flag'],
+    [`"'a"`, "'a"],
+    ['""a"', '"a'],
     ['"a#1\nb#2" # two lines', "a#1\nb#2"],
   ]) {
     assert.equal(await valueOf(written), value);
