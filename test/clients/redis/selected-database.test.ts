@@ -175,3 +175,23 @@ for (const [name, create] of Object.entries({ "redis 6": createSentinel, "redis 
     await assertLocksIn(t, client, 5, group.master);
   });
 }
+
+for (const [name, Client] of Object.entries(IOREDIS)) {
+  test(`${name}, Sentinel: the SELECT of a reconnect handshake does not replace the application's`, async (t) => {
+    const client = closedWith(t, new Client({ ...BY_SENTINELS, db: 2 }));
+    await client.select(3);
+    client.disconnect(true);
+    await once(client, "connect");
+    // The handshake remains unanswered while Holdfast connects.
+    client.stream.pause();
+    const locks = await connect(redis({ client }));
+    t.after(() => locks.close());
+    assert.equal(client.status, "connect");
+    client.stream.resume();
+    await once(client, "ready");
+    const observer = await connect(`${group.master.url}/3`);
+    t.after(() => observer.close());
+    await locks.acquire(t.name);
+    assert.equal(await observer.tryAcquire(t.name), null);
+  });
+}

@@ -166,8 +166,16 @@ function recordedDatabase({ prevCondition, condition, options }: Details): numbe
 }
 
 /** The database of the last SELECT that the server has not answered yet. */
-function pendingSelect({ commandQueue, offlineQueue }: Details): number | undefined {
-  const pending = [commandQueue, offlineQueue].flatMap((queue) => queue?.toArray() ?? []);
+function pendingSelect({
+  status,
+  prevCondition,
+  commandQueue,
+  offlineQueue,
+}: IoredisClient & Details): number | undefined {
+  // The handshake of a reconnection selects the `db` option, and the driver then restores the previous database.
+  const isRestoring = status === "connect" && Boolean(prevCondition);
+  const queues = isRestoring ? [offlineQueue] : [commandQueue, offlineQueue];
+  const pending = queues.flatMap((queue) => queue?.toArray() ?? []);
   const last = pending.findLast(({ command }) => command.name.toLowerCase() === "select");
   return last && Number(last.command.args[0]);
 }
