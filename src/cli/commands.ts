@@ -187,7 +187,7 @@ const RUN: CommandSpec = {
       ],
     },
     {
-      title: "Scheduled jobs (by default, the other hosts exit with 0, or with 1 if the run has failed)",
+      title: "Scheduled jobs (by default, other hosts exit with 0, or 1 if the run has failed)",
       options: [
         ...SCHEDULE,
         {
