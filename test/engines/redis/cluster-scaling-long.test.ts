@@ -276,6 +276,6 @@ test(
     await sleep(2_000);
     assert.equal(await clients[0].tryAcquire(ON_FIRST), null);
     for (const locks of clients.slice(1)) await locks.acquire(ON_FIRST, { mode: "shared" });
-    assert.deepEqual((await keysOn([added])).sort(), ["holdfast-app:holdfast:{b}", "holdfast:{b}"]);
+    assert.deepEqual((await keysOn([added])).map(String).sort(), ["holdfast-app:holdfast:{b}", "holdfast:{b}"]);
   }),
 );
