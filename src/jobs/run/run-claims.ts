@@ -1,5 +1,5 @@
 /**
- * The claims that one run writes. A tick has one, whoever starts it. Any run of a tick also claims the key of a trigger
+ * The claims that one run writes. A tick has one, however it starts. Any run of a tick also claims the key of a trigger
  * that is waiting, which ends that trigger.
  */
 import type { Occurrence } from "../calendar/schedule.ts";
