@@ -13,6 +13,8 @@ export const DEFAULT_RECOVERY_MS = 30_000;
 export const MAX_RECOVERY_MS = 86_400_000;
 /** A pooler or a proxy can change its server without ending a connection, so an older check does not count. */
 const MAX_CHECK_AGE_MS = 1_000;
+/** A prefetch starts this long before the last check expires, plus twice the time that the last check took. */
+const MIN_LEAD_MS = 20;
 
 /** The last event in which a server may have lost locks. */
 export interface Loss {
@@ -44,6 +46,7 @@ export class RecoveryGate {
   #cause: Loss["cause"] = "failover";
   /** The completed checks cover the answers that arrive before this time. Monotonic. */
   #coversUntilMs = -Infinity;
+  #nextCheckAtMs = -Infinity;
   #invalidations = 0;
   #refreshing: Promise<void> | undefined;
 
@@ -62,6 +65,8 @@ export class RecoveryGate {
     const loss = await check((atMs) => (lossDueAtMs = atMs));
     const validUntilMs = invalidations === this.#invalidations ? sentAtMs + MAX_CHECK_AGE_MS : -Infinity;
     this.#coversUntilMs = Math.min(Math.max(this.#coversUntilMs, validUntilMs), lossDueAtMs);
+    const leadMs = Math.min(MIN_LEAD_MS + 2 * (this.#clock.monotonicMs() - sentAtMs), MAX_CHECK_AGE_MS / 2);
+    this.#nextCheckAtMs = this.#coversUntilMs - leadMs;
     if (loss === undefined) return;
     const lossAtMs = this.#clock.monotonicMs() - Math.max(0, loss.ageMs);
     if (lossAtMs <= this.#lossAtMs) return;
@@ -73,6 +78,7 @@ export class RecoveryGate {
   invalidate(): void {
     this.#invalidations++;
     this.#coversUntilMs = -Infinity;
+    this.#nextCheckAtMs = -Infinity;
   }
 
   /** Whether a check is recent enough for an answer of the store that arrived at `answeredAtMs`. */
@@ -82,16 +88,23 @@ export class RecoveryGate {
 
   /** Resolves when the gate `covers` an answer that arrived at `answeredAtMs`. Concurrent callers share a check. */
   async refresh(answeredAtMs: number): Promise<void> {
-    while (!this.covers(answeredAtMs)) {
-      this.#refreshing ??= this.verify(this.#check).finally(() => (this.#refreshing = undefined));
-      await this.#refreshing;
-    }
+    while (!this.covers(answeredAtMs)) await this.#sharedCheck();
   }
 
-  /** Starts a check if one is due, so that it runs concurrently with the command that will need it. */
+  /** When a check must start to end before the gate ceases to cover new answers. Monotonic. */
+  get nextCheckAtMs(): number {
+    return this.#nextCheckAtMs;
+  }
+
+  /** Starts a check if one is due, so that no answer has to wait for it. */
   prefetch(): void {
-    const nowMs = this.#clock.monotonicMs();
-    if (this.#refreshing === undefined && !this.covers(nowMs)) this.refresh(nowMs).catch(() => {});
+    if (this.#refreshing === undefined && this.#clock.monotonicMs() >= this.#nextCheckAtMs)
+      this.#sharedCheck().catch(() => {});
+  }
+
+  #sharedCheck(): Promise<void> {
+    this.#refreshing ??= this.verify(this.#check).finally(() => (this.#refreshing = undefined));
+    return this.#refreshing;
   }
 
   /**

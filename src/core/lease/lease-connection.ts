@@ -6,6 +6,7 @@ import type { Engine, RequestSpec } from "../contract/engine.ts";
 import type { ActiveRequest, LeaseStore } from "../contract/lease-store.ts";
 import { JOB_RECORD_PREFIX } from "../contract/markers.ts";
 import type { RecoveryGate } from "../contract/recovery-gate.ts";
+import type { GateUpkeep } from "./gate-upkeep.ts";
 import type { ReleaseRetries } from "./release-retries.ts";
 import type { RenewalBatches } from "./renewal-batches.ts";
 
@@ -16,6 +17,7 @@ export interface LeaseConnection {
   readonly alarms: Alarms;
   readonly renewals: RenewalBatches;
   readonly releases: ReleaseRetries;
+  readonly upkeep: GateUpkeep;
   /** Whom the store's events concern, by request id: a request while it is pending, its grant afterwards. */
   readonly requests: TransientMap<string, ActiveRequest & { check(): void }>;
 }

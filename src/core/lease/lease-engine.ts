@@ -10,6 +10,7 @@ import { intactMsOf } from "../contract/durability.ts";
 import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { TransientMap } from "../../runtime/transient.ts";
+import { GateUpkeep } from "./gate-upkeep.ts";
 import { gateFor, type LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
 import type { LeaseStore, StoreEvents } from "../contract/lease-store.ts";
@@ -49,6 +50,7 @@ export class LeaseEngine implements Engine {
       alarms,
       renewals: new RenewalBatches(store),
       releases: new ReleaseRetries(clock, alarms),
+      upkeep: new GateUpkeep(clock, alarms, (spec) => gateFor(this.#connection, spec)),
       requests: new TransientMap(),
     };
   }

@@ -199,6 +199,9 @@ export class PendingRequest implements Delivery {
   /** The only place that changes the state. Returns false if `next` cannot follow the current one. */
   #enter(next: State): boolean {
     if (!TRANSITIONS[this.#state].includes(next)) return false;
+    const { upkeep } = this.#connection;
+    if (this.#state === "waiting" && next === "confirming") upkeep.handedOff(this.spec);
+    if (this.#state === "waiting" && next === "ended") upkeep.left(this.spec);
     this.#state = next;
     if (next === "ended") {
       this.#alarm?.cancel();
@@ -244,7 +247,7 @@ export class PendingRequest implements Delivery {
     this.#reportShard();
     // The holder may be this client, whose release is waiting out its backoff after an outage.
     if (this.#state === "adding" && answer.state !== "held") this.#connection.releases.hurry(this.request.name);
-    if ("holder" in answer) this.#holder = answer.holder;
+    if ("holder" in answer) this.#noteHolder(answer.holder);
     const refusal = answer.state === "held" ? undefined : this.#gate?.refusal(this.spec.ttlMs);
     // The holder that the store reports may only be waiting at the gate.
     if (refusal !== undefined && answer.state === "busy") return this.abandon(refusal);
@@ -272,8 +275,17 @@ export class PendingRequest implements Delivery {
     }
   }
 
+  #noteHolder(holder: Client | undefined): void {
+    if (this.#state === "waiting" && holder?.clientId !== this.#holder?.clientId)
+      this.#connection.upkeep.moved(this.spec);
+    this.#holder = holder;
+  }
+
   #keepWaiting(checkAtMs: number, isOutdated: boolean): void {
-    if (this.#state === "adding") this.#planToLeave();
+    if (this.#state === "adding") {
+      this.#planToLeave();
+      this.#connection.upkeep.queued(this.spec);
+    }
     this.#enter("waiting");
     this.#checkAt(checkAtMs);
     const grant = this.#earlyGrant;

@@ -1,0 +1,76 @@
+/**
+ * Checks the recovery gate ahead of a handoff, so that the check does not delay the next holder. Only waiters in a queue
+ * that is moving cause checks. A candidate that waits for hours causes none.
+ */
+import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { TransientMap } from "../../runtime/transient.ts";
+import type { RequestSpec } from "../contract/engine.ts";
+import type { RecoveryGate } from "../contract/recovery-gate.ts";
+
+/** For how long a sign of movement counts. It spans more than one keep-alive, whose answer can bring the next sign. */
+const MOVING_MS = 5_000;
+/** The shortest interval between two rounds, for a gate whose checks fail or take long. */
+const MIN_INTERVAL_MS = 100;
+
+type GateOf = (spec: RequestSpec) => RecoveryGate | undefined;
+
+export class GateUpkeep {
+  readonly #clock: Clock;
+  readonly #alarms: Alarms;
+  readonly #gateOf: GateOf;
+  /** The waiters that expect a handoff, and until when. Monotonic. */
+  readonly #waiters = new TransientMap<RequestSpec, number>();
+  #lastHandoffMs = -Infinity;
+  #alarm: Alarm | undefined;
+
+  constructor(clock: Clock, alarms: Alarms, gateOf: GateOf) {
+    this.#clock = clock;
+    this.#alarms = alarms;
+    this.#gateOf = gateOf;
+  }
+
+  /** A request has joined a queue. It expects a handoff if this client has just had one. */
+  queued(spec: RequestSpec): void {
+    if (this.#clock.monotonicMs() < this.#lastHandoffMs + MOVING_MS) this.moved(spec);
+  }
+
+  /** The lock for which `spec` waits has changed its holder. */
+  moved(spec: RequestSpec): void {
+    const gate = this.#gateOf(spec);
+    if (gate === undefined) return;
+    this.#waiters.set(spec, this.#clock.monotonicMs() + MOVING_MS);
+    if (this.#alarm === undefined) this.#schedule(gate.nextCheckAtMs);
+  }
+
+  /** The store has granted a waiter. A check that is still missing runs while its lease is renewed. */
+  handedOff(spec: RequestSpec): void {
+    const gate = this.#gateOf(spec);
+    if (gate === undefined) return;
+    this.#waiters.delete(spec);
+    this.#lastHandoffMs = this.#clock.monotonicMs();
+    gate.prefetch();
+  }
+
+  /** A waiter has ended without a grant. */
+  left(spec: RequestSpec): void {
+    this.#waiters.delete(spec);
+  }
+
+  #schedule(atMs: number): void {
+    if (atMs === Infinity) return;
+    this.#alarm = this.#alarms.set(Math.max(atMs, this.#clock.monotonicMs() + MIN_INTERVAL_MS), () => this.#check());
+  }
+
+  #check(): void {
+    this.#alarm = undefined;
+    const nowMs = this.#clock.monotonicMs();
+    const gates = new Set<RecoveryGate | undefined>();
+    for (const [spec, untilMs] of this.#waiters) {
+      if (nowMs < untilMs) gates.add(this.#gateOf(spec));
+      else this.#waiters.delete(spec);
+    }
+    for (const gate of gates) gate?.prefetch();
+    this.#schedule(Math.min(...[...gates].map((gate) => gate?.nextCheckAtMs ?? Infinity)));
+  }
+}
