@@ -107,7 +107,8 @@ async function setUp(t, plan: Plan): Promise<Scene> {
       if (survivor !== master) await promote(survivor, plan, sentinel);
       if (plan.topology === "cluster") await untilServing(survivor);
       await exhaustMemory(survivor);
-      return survivor.url;
+      // A plain URL would also reach this Cluster of one shard, but its clients have a marker of their own.
+      return plan.topology === "cluster" ? survivor.url.replace("redis:", "redis+cluster:") : survivor.url;
     },
   };
 }
