@@ -127,7 +127,9 @@ const querying: CaseDefinition[] = [
       assert.equal(second?.label, `${first.host}:${process.pid}`);
       await plain.release();
       await rejectsWith("CONFIG", locks.acquire(stage.name, { label: "" }));
-      await rejectsWith("CONFIG", locks.acquire(stage.name, { label: "x".repeat(101) }));
+      const long = await locks.acquire(stage.name, { label: "\u20ac".repeat(101) });
+      assert.equal((await stage.queue(locks)).held[0]?.label, `${"\u20ac".repeat(99)}\u2026`);
+      await long.release();
     },
   },
   {

@@ -86,6 +86,14 @@ export interface LockHolder {
   readonly pid: number;
 }
 
+/**
+ * Returns "billing (web-1:4711)", or only the label if that is a host and a pid already, as by default and in
+ * `holdfast run`. The result must be passed through `printable`.
+ */
+export function describeHolder({ label, host, pid }: LockHolder): string {
+  return label.replace(/:\d+$/, ":") === `${host}:` ? label : `${label} (${host}:${pid})`;
+}
+
 /** One step of a deadlock. The next member of the cycle holds the lock that this one waits for. */
 export interface DeadlockMember extends LockHolder {
   /** The name of the lock that it holds. */
@@ -130,7 +138,7 @@ export class LockTimeoutError extends HoldfastError {
     reason?: string,
     cycle?: readonly DeadlockMember[],
   ) {
-    const why = cycle ? describeCycle(cycle) : (reason ?? (holder && `held by ${holder.label}`));
+    const why = cycle ? describeCycle(cycle) : (reason ?? (holder && `held by ${describeHolder(holder)}`));
     const text = `lock ${JSON.stringify(lockName)} was not granted within ${waitMs} ms`;
     super("LOCK_TIMEOUT", printable(why === undefined ? text : `${text}: ${why}`));
     this.lockName = lockName;

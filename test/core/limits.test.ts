@@ -96,7 +96,6 @@ const LIMITS = [
   ["period", 100, 99, /100ms/, JOBS],
   ["period", 31 * DAY_MS, 31 * DAY_MS + 1, /31d/, JOBS],
   ["runKey", "k".repeat(80), "k".repeat(81), /80 printable/, JOBS],
-  ["label", "l".repeat(100), "l".repeat(101), /100 characters/, LEASE],
   ["value", "v".repeat(4_096), "v".repeat(4_097), /4096 bytes/, ELECTIONS],
   ["permits", 1e6, 1e6 + 1, /1000000/, [(locks, name, options) => locks.semaphore(name, options).acquire()]],
   ["length", 8_192, 8_193, /handOver/, [(locks, name, { length }) => locks.takeOver(transfer(name).padEnd(length))]],
@@ -163,7 +162,7 @@ test("the backlog follows the size of the old generation, and has room again whe
 });
 
 test("the CLI names the limit and does not run the command", async () => {
-  for (const [line, message, env] of [
+  for (const [line, message] of [
     ["a".repeat(513), /512 bytes/],
     [`a --also ${"b".repeat(513)}`, /512 bytes/],
     [`a --also ${names(1_000).join(" --also ")}`, /1000 names/],
@@ -173,12 +172,11 @@ test("the CLI names the limit and does not run the command", async () => {
     ["a --once-per 32d", /31d/],
     [`a --run-key ${"k".repeat(81)}`, /80 printable/],
     ["a --permits 1000001", /1000000/],
-    ["a", /100 characters/, { HOLDFAST_LABEL: "l".repeat(101) }],
   ] as const) {
-    const { code, stdout, stderr } = await holdfast(["run", ...line.split(" "), "-c", "echo ran"], { env }).finished;
+    const { code, stdout, stderr } = await holdfast(["run", ...line.split(" "), "-c", "echo ran"]).finished;
     assert.match(stderr, message);
     assert.ok([64, 78].includes(code) && stdout === "", `${code} ${stdout}`);
   }
-  const longest = await holdfast(["run", "a", "-c", "exit 0"], { env: { HOLDFAST_LABEL: "l".repeat(100) } }).finished;
+  const longest = await holdfast(["run", "a", "-c", "exit 0"], { env: { HOLDFAST_LABEL: "l".repeat(101) } }).finished;
   assert.equal(longest.code, 0, longest.stderr);
 });

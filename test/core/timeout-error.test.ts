@@ -1,5 +1,6 @@
 /** The error with which a wait ends after each series of reports from its engine. */
 import assert from "node:assert/strict";
+import { hostname } from "node:os";
 import { test } from "node:test";
 import { memory } from "../../src/engines/memory/index.ts";
 import { connect, singleFlight } from "../../src/index.ts";
@@ -18,6 +19,8 @@ const untilAborted = (signal) =>
 const REPORTS = {
   sent: ({ progress }) => progress.sent(),
   queued: ({ progress }) => progress.queued(other),
+  "queued behind a label": ({ progress }) => progress.queued({ ...other, host: "web-1\tweb-1:billing" }),
+  "queued behind a command": ({ progress }) => progress.queued({ ...other, host: "web-1\tweb-1:8" }),
   "queued behind itself": ({ progress, client }) => progress.queued(client),
   "queued behind an unknown holder": ({ progress }) => progress.queued(),
   failed: ({ progress }) => progress.failed(new Error("reset")),
@@ -49,7 +52,9 @@ for (const [reports, message] of [
   [[], TIMEOUT],
   [["sent"], `${OUTAGE}: the store has not answered`],
   [["sent", "queued"], `${TIMEOUT}: held by web-1:7`],
-  [["sent", "queued behind itself"], `${TIMEOUT}: held by this process (own)`],
+  [["queued behind a label"], `${TIMEOUT}: held by web-1:billing (web-1:7)`],
+  [["queued behind a command"], `${TIMEOUT}: held by web-1:8`],
+  [["sent", "queued behind itself"], `${TIMEOUT}: held by this process, own (${hostname()}:${process.pid})`],
   [["queued", "queued behind an unknown holder"], TIMEOUT],
   [["queued", "sent"], `${TIMEOUT}: the store has not answered`],
   [["sent", "failed"], `${OUTAGE}: reset`],

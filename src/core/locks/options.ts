@@ -30,8 +30,8 @@ export interface LeaseOptions {
   /** Aborts the lock's signal this many milliseconds before the deadline. Default: 0. Maximum: half of `ttlMs`. */
   graceMs?: number | undefined;
   /**
-   * Identifies the holder in `query()`, `holdfast ls` and timeout errors. At most 100 characters. Default: the
-   * environment variable HOLDFAST_LABEL, or host and pid.
+   * Identifies the holder in `query()`, `holdfast ls` and timeout errors. It is truncated to 100 characters. Default:
+   * the environment variable HOLDFAST_LABEL, or host and pid.
    */
   label?: string | undefined;
   /**
@@ -361,10 +361,11 @@ export function checkLease(given: LeaseOptions, defaults: LeaseOptions, traits: 
 export function checkLabel(label: unknown): string | undefined {
   if (label === undefined) return undefined;
   if (typeof label !== "string") throw new TypeError(`label must be a string; received type ${typeof label}`);
-  if (label === "" || label.length > MAX_LABEL_LENGTH || !label.isWellFormed()) {
-    throw new ConfigError(`label must be a well-formed string of 1 to ${MAX_LABEL_LENGTH} characters`);
-  }
-  return label;
+  if (label === "") throw new ConfigError("label must not be empty. Omit it to use the host and pid.");
+  // A label is often built from request data, and is only displayed, so its content must not fail the request.
+  if (label.length <= MAX_LABEL_LENGTH) return label.toWellFormed();
+  const start = label.slice(0, MAX_LABEL_LENGTH - 1).replace(/\p{Surrogate}$/u, "");
+  return `${start.toWellFormed()}…`;
 }
 
 /** For `evict`. Throws `TypeError` or `ConfigError`. */

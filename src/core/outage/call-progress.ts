@@ -110,16 +110,24 @@ export class CallProgress implements Progress {
     this.#failure = asError(error);
     if (temporaryConditionOf(error) === undefined) this.sent();
     else this.#enter("refused");
+    this.reportFailure();
   }
 
   unavailable(error: unknown): void {
     this.#failure = asError(error);
     this.#enter("refused");
+    this.reportFailure();
   }
 
   paused(pause: Pause): void {
     this.#failure = pause;
     this.#enter("refused");
+    this.reportFailure();
+  }
+
+  /** Tells the contact that this call finds the store unavailable. */
+  reportFailure(): void {
+    this.contact.failed(this.silenceMs, this.failure);
   }
 
   /** Probes the shard of the last request, unless that request awaits a response itself; see `Contact.probe`. */

@@ -4,12 +4,15 @@ import type { Clock } from "../../runtime/clock.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Engine, Lease } from "../contract/engine.ts";
 import { deadlineMs } from "../contract/lease.ts";
+import { Outages } from "./outages.ts";
 import { Stopwatch } from "./stopwatch.ts";
 
 /** A Redis Cluster has far fewer shards, but their addresses can keep changing. */
 const MAX_SHARDS = 2_000;
 /** An earlier release may have been unanswered only because the event loop was blocked. */
 const MIN_RELEASE_WAIT_MS = 200;
+/** Requests that still fail report that at least this often. */
+const REPORT_INTERVAL_MS = 10_000;
 
 /** The shards of a store fail independently. A store without shards has one, whose name is empty. */
 export class Contacts {
@@ -17,6 +20,7 @@ export class Contacts {
   readonly alarms: Alarms;
   readonly stopwatch: Stopwatch;
   readonly #engine: Engine;
+  readonly #outages: Outages;
   readonly #shards = new Map<string, Contact>();
 
   constructor(engine: Engine, alarms: Alarms) {
@@ -24,13 +28,14 @@ export class Contacts {
     this.alarms = alarms;
     this.stopwatch = new Stopwatch(engine.clock, alarms);
     this.#engine = engine;
+    this.#outages = new Outages(engine, this.stopwatch);
   }
 
   of(shard: string): Contact {
     const known = this.#shards.get(shard);
     if (known !== undefined) return known;
     if (this.#shards.size === MAX_SHARDS) this.#shards.clear();
-    const contact = new Contact(this.#engine, this.stopwatch);
+    const contact = new Contact(this.#engine, this.stopwatch, this.#outages, shard);
     this.#shards.set(shard, contact);
     return contact;
   }
@@ -40,10 +45,14 @@ export class Contacts {
 export class Contact {
   readonly #engine: Engine;
   readonly #stopwatch: Stopwatch;
+  readonly #outages: Outages;
+  readonly #shard: string;
   /** The time of the last response to a request or a probe. */
   #heardAtMs = -Infinity;
   /** The time of the last response to a request. A probe does not count, because a read can succeed where writes hang. */
   #servedAtMs = -Infinity;
+  /** When a request last found the shard unavailable. */
+  #failedAtMs = -Infinity;
   /** When the last probe ended; `Infinity` while one is in flight. */
   #probedAtMs = -Infinity;
   /** When the first probe since the last response was sent, or `Infinity`. */
@@ -51,9 +60,11 @@ export class Contact {
   /** When the first release since the last response began, or `Infinity`. Monotonic. */
   #releasingSinceMs = Infinity;
 
-  constructor(engine: Engine, stopwatch: Stopwatch) {
+  constructor(engine: Engine, stopwatch: Stopwatch, outages: Outages, shard: string) {
     this.#engine = engine;
     this.#stopwatch = stopwatch;
+    this.#outages = outages;
+    this.#shard = shard;
   }
 
   /** The shard has responded to a request. */
@@ -61,6 +72,22 @@ export class Contact {
     this.#heard();
     this.#servedAtMs = this.#heardAtMs;
     this.#releasingSinceMs = Infinity;
+    this.#outages.recovered(this.#shard);
+  }
+
+  /** A call has had no response for `silenceMs`. `failure` is its latest error, if it has had one. */
+  failed(silenceMs: number, failure: Error | undefined): void {
+    this.#failedAtMs = this.#stopwatch.nowMs();
+    this.#outages.failed(this.#shard, Math.max(this.#failedAtMs - silenceMs, this.#servedAtMs), failure);
+  }
+
+  /** An automatic renewal has ended, with `error` if it failed. */
+  renewalEnded(error: unknown): void {
+    if (isRetryable(error)) return this.#outages.failed(this.#shard, this.#stopwatch.nowMs(), error);
+    // A store can renew leases while it refuses requests, as in a recovery pause.
+    const areRequestsFailing =
+      this.#failedAtMs > this.#servedAtMs && this.#stopwatch.nowMs() - this.#failedAtMs < REPORT_INTERVAL_MS;
+    if (!areRequestsFailing) this.#outages.recovered(this.#shard);
   }
 
   /** For how long the probes, or a call that has been waiting for a response since `sentAtMs`, have had none. */

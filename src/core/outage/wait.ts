@@ -3,7 +3,7 @@
  * without a limit of its own, until this ends it.
  */
 import type { Alarm } from "../../runtime/alarms.ts";
-import { EngineUnavailableError, LockTimeoutError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { describeHolder, EngineUnavailableError, LockTimeoutError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import { labelled } from "../contract/client-label.ts";
 import type { Client } from "../contract/client.ts";
 import type { CallProgress } from "./call-progress.ts";
@@ -89,7 +89,7 @@ export class Wait {
       this.#endCheckMs = this.#untilMs;
     } else {
       const owedMs = Math.floor(this.#untilMs - this.#firstLagMs - stopwatch.nowMs());
-      if (owedMs <= 0 || !isUndecided(progress)) return this.abort(timeoutError(this.#call));
+      if (owedMs <= 0 || !isUndecided(progress)) return this.#giveUp(timeoutError(this.#call));
       this.#endCheckMs = clock.monotonicMs() + Math.min(owedMs, POSTPONE_MS);
     }
     this.#schedule();
@@ -100,10 +100,16 @@ export class Wait {
     const { clock, stopwatch } = progress.contacts;
     if (limits.outlastsRecovery && progress.isPaused) this.#startMs = stopwatch.nowMs();
     const waitedMs = Math.ceil(Math.min(stopwatch.nowMs() - this.#startMs, progress.silenceMs));
-    if (waitedMs >= limits.storeWaitMs) return this.abort(storeWaitError(this.#call));
+    if (waitedMs >= limits.storeWaitMs) return this.#giveUp(storeWaitError(this.#call));
+    if (progress.silenceMs >= MAX_RESPONSE_MS) progress.reportFailure();
     progress.probe(this.#idleMs);
     this.#storeCheckMs = clock.monotonicMs() + this.#storePauseMs(waitedMs);
     this.#schedule();
+  }
+
+  #giveUp(error: LockTimeoutError | EngineUnavailableError): void {
+    if (error instanceof EngineUnavailableError) this.#call.progress.reportFailure();
+    this.abort(error);
   }
 
   /** The time until the next check of the store. `Infinity` if `storeWaitMs` is. */
@@ -138,7 +144,7 @@ export function timeoutError(call: Call, isOwn: boolean = true): LockTimeoutErro
   const holder = progress.holder && labelled(progress.holder);
   if (progress.state !== "answered")
     return new LockTimeoutError(name, waitMs, holder, progress.failure?.message ?? NOT_ANSWERED);
-  const reason = holder?.clientId === client.clientId ? `held by this process (${holder.label})` : undefined;
+  const reason = holder?.clientId === client.clientId ? `held by this process, ${describeHolder(holder)}` : undefined;
   return new LockTimeoutError(name, waitMs, holder, reason, isOwn ? progress.cycle : undefined);
 }
 

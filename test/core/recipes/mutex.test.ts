@@ -1,5 +1,6 @@
 /** `mutex`: the manager's operations bound to a name and defaults. */
 import assert from "node:assert/strict";
+import { hostname } from "node:os";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { connect } from "../../../src/index.ts";
@@ -39,9 +40,23 @@ test("a call's options override the mutex's defaults, which override the connect
 test("a timeout says when this process itself holds the lock, and a lock can be logged", async () => {
   const locks = await connect("memory:", { label: "billing" });
   const lock = await locks.acquire("m");
-  const message = 'lock "m" was not granted within 20 ms: held by this process (billing)';
+  const message = `lock "m" was not granted within 20 ms: held by this process, billing (${hostname()}:${process.pid})`;
   await assert.rejects(locks.acquire("m", { waitMs: 20 }), { code: "LOCK_TIMEOUT", message });
   assert.equal(inspect(lock), `{ name: 'm', mode: 'exclusive', token: '${lock.token}' }`);
+  await locks.close();
+});
+
+test("a long label is truncated between characters, and a split character is replaced", async () => {
+  const locks = await connect("memory:");
+  for (const [label, shown] of [
+    ["l".repeat(100), "l".repeat(100)],
+    ["l".repeat(1_000_000), `${"l".repeat(99)}…`],
+    ["🔒".repeat(51), `${"🔒".repeat(49)}…`],
+    [`l${"🔒".repeat(50)}`, `l${"🔒".repeat(49)}…`],
+    ["a🔒".slice(0, 2), "a\ufffd"],
+  ]) {
+    assert.equal(await locks.request("m", { label }, async () => (await locks.query()).held[0].label), shown);
+  }
   await locks.close();
 });
 

@@ -1,0 +1,87 @@
+/** The events of `holdfast:outage`. */
+import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { test } from "node:test";
+import { createWorld, track, watchWarnings } from "./unreliable-store.ts";
+
+async function setUp(t, defaults = {}) {
+  const events = [];
+  const listener = (event) => events.push(event);
+  subscribe("holdfast:outage", listener);
+  t.after(() => unsubscribe("holdfast:outage", listener));
+  watchWarnings(t, "HOLDFAST_RETRYING");
+  const { clock, join } = createWorld();
+  return { clock, join, events, states: () => events.map(({ state }) => state), ...(await join(defaults)) };
+}
+
+test("many requests publish one outage, with its cause and its length", async (t) => {
+  const { clock, link, locks, events, states } = await setUp(t);
+  link.isDown = true;
+  const requests = Array.from({ length: 10 }, (_, index) => track(locks.request(`n${index}`, () => {})));
+  await clock.advance(1_900);
+  assert.deepEqual(states(), []);
+  await clock.advance(8_100);
+  assert.deepEqual(states(), ["began"]);
+  link.isDown = false;
+  await clock.advance(20_000);
+  assert(requests.every(({ status }) => status === "resolved"));
+  assert.deepEqual(states(), ["began", "ended"]);
+  assert.deepEqual(Object.keys(events[0]), ["state", "engine", "durationMs", "error"]);
+  assert.match(events[0].error.message, /the store is down/);
+  assert(events[1].durationMs >= 10_000 && events[1].durationMs < 15_000, String(events[1].durationMs));
+});
+
+test("brief failures, a busy lock and rate limiting are no outage", async (t) => {
+  const { clock, join, link, locks, states } = await setUp(t);
+  for (let round = 0; round < 2; round++) {
+    link.isDown = true;
+    track(locks.acquire("brief", { waitMs: 500 }));
+    await clock.advance(500);
+    link.isDown = false;
+    await clock.advance(60_000);
+  }
+  await (await join()).locks.acquire("busy");
+  track(locks.acquire("busy", { waitMs: 50_000 }));
+  await clock.advance(60_000);
+  link.condition = "throttled";
+  track(locks.acquire("limited"));
+  await clock.advance(10_000);
+  assert.deepEqual(states(), []);
+});
+
+for (const waitMs of [300, Infinity]) {
+  test(`a silent store is an outage for requests with waitMs ${waitMs}`, async (t) => {
+    const { clock, link, locks, events, states } = await setUp(t);
+    link.latencyMs = 60_000;
+    for (let round = 0; round < 20; round++) {
+      track(locks.acquire(`n${round}`, { waitMs }));
+      await clock.advance(400);
+    }
+    assert.deepEqual(states(), ["began"]);
+    assert.equal(events[0].error.code, "ENGINE_UNAVAILABLE");
+    link.latencyMs = 0;
+    await locks.acquire("other");
+    assert.deepEqual(states(), ["began", "ended"]);
+  });
+}
+
+test("other shards end a shard's outage only when it is no longer used", async (t) => {
+  const { clock, engine, locks, events } = await setUp(t);
+  const request = engine.request.bind(engine);
+  engine.request = (spec, signal) => {
+    spec.progress.routed(spec.name);
+    if (spec.name === "up") return request(spec, signal);
+    spec.progress.sent();
+    return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+  };
+  const seen = () => events.map(({ state, shard }) => [shard, state].join(" "));
+  track(locks.acquire("down", { waitMs: 60_000 }));
+  for (let round = 0; round < 8; round++) {
+    await clock.advance(10_000);
+    await locks.request("up", () => {});
+  }
+  assert.deepEqual(seen(), ["down began"]);
+  await clock.advance(15_000);
+  await locks.request("up", () => {});
+  assert.deepEqual(seen(), ["down began", "down ended"]);
+});
