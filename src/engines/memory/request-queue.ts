@@ -8,13 +8,17 @@ interface Link<Request> {
   isHeld: boolean;
 }
 
-export class RequestQueue<Request extends QueueRequest> {
+export interface Linked<Request> extends QueueRequest {
+  /** Its place while it is in a queue. Only `RequestQueue` uses this. */
+  link: Link<Request> | undefined;
+}
+
+export class RequestQueue<Request extends Linked<Request>> {
   /** The number of released holds that `minHoldMs` keeps. */
   kept = 0;
   /** No lease expires before this monotonic instant. */
   earliestEndMs: number = Infinity;
   readonly holders: HolderSummary = new HolderSummary();
-  readonly #links = new Map<Request, Link<Request>>();
   #first: Link<Request> | undefined;
   #last: Link<Request> | undefined;
   #firstPending: Link<Request> | undefined;
@@ -41,7 +45,7 @@ export class RequestQueue<Request extends QueueRequest> {
     const next = atFront ? this.#first : undefined;
     this.#join(atFront ? undefined : this.#last, link);
     this.#join(link, next);
-    this.#links.set(request, link);
+    request.link = link;
     if (atFront || this.#firstPending === undefined) this.#firstPending = link;
   }
 
@@ -57,9 +61,9 @@ export class RequestQueue<Request extends QueueRequest> {
 
   /** Safe during iteration. */
   remove(request: Request): void {
-    const link = this.#links.get(request);
+    const { link } = request;
     if (link === undefined) return;
-    this.#links.delete(request);
+    request.link = undefined;
     this.#join(link.previous, link.next);
     if (link.isHeld) this.holders.remove(request);
     if (this.#firstPending === link) this.#firstPending = link.next;

@@ -2,10 +2,10 @@
 import type { Instant } from "../../runtime/clock.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
-import { minHoldWatchers, type QueueRequest } from "../../core/contract/queue.ts";
-import { RequestQueue } from "./request-queue.ts";
+import { minHoldWatchers } from "../../core/contract/queue.ts";
+import { type Linked, RequestQueue } from "./request-queue.ts";
 
-export interface MemoryRequest extends QueueRequest {
+export interface MemoryRequest extends Linked<MemoryRequest> {
   spec: LeaseRequest;
   /** Undefined once the request is released and only `minHoldMs` reserves the lock. */
   events: StoreEvents | undefined;
@@ -64,6 +64,7 @@ export class MemorySpace {
       holdUntilMs: -Infinity,
       sinceMs: now.wallMs,
       token: undefined,
+      link: undefined,
     };
     queue.add(request, spec.steal);
     this.#byId.set(spec.requestId, request);
