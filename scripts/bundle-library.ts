@@ -13,6 +13,8 @@ const INTERNAL_ENTRIES = ["thread/lock-thread.js"];
 const CHUNK_ROOTS = ["core/locks/lock-manager.js", "runtime/node-version.js"];
 /** esbuild lists indirect dependencies too. Resolving them takes time, and users' bundlers warn that they have no effect. */
 const BARE_CHUNK_IMPORT = /^import "\.[^"]*";\n/gm;
+/** Node parses the `exports` of the nearest package.json again for every import, and those of the package are long. */
+const CHUNK_MANIFEST = `{ "type": "module", "sideEffects": false }\n`;
 
 const withSlashes = (path: string): string => path.replaceAll(sep, "/");
 
@@ -73,6 +75,7 @@ export async function bundleLibrary(compiled: string, publicEntries: readonly st
     // The flag makes two chunks with one name an error.
     writeFileSync(target, restoreClassNames(code), { flag: "wx" });
   }
+  writeFileSync(join(root, "chunks/package.json"), CHUNK_MANIFEST);
   removeEmptyDirectories(root);
   return bundledPackages(metafile, root);
 }

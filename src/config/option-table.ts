@@ -1,5 +1,4 @@
 /** Each engine declares its options once, in a table that serves both its factory and its URL. */
-import { isDeepStrictEqual } from "node:util";
 import { ConfigError } from "../runtime/errors.ts";
 import { checkKnown } from "./known-options.ts";
 
@@ -70,6 +69,7 @@ export function readOptions<Table extends OptionTable>(
     if (!accepts(value)) {
       throw new ConfigError(`${value === fromUrl ? parameter : name} must be ${expected}; received ${describe(value)}`);
     }
+    const { isDeepStrictEqual } = process.getBuiltinModule("node:util");
     if (fromUrl !== undefined && !isAdditive && !isDeepStrictEqual(fromUrl, value)) {
       throw new ConfigError(`the option ${name} contradicts the ${parameter} in the URL. Remove one of them.`);
     }

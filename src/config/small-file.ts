@@ -1,5 +1,4 @@
 /** Reads a file that the user names. A wrong path may lead to a huge file or an endless device. */
-import { closeSync, openSync, readSync } from "node:fs";
 import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 
 const CHUNK_BYTES = 16_384;
@@ -24,6 +23,7 @@ export function sizeLimit(kind: FileKind): string {
 
 /** Returns undefined if the file exceeds the limit of its kind. Also reads a pipe. Throws the errors of `node:fs`. */
 export function readSmallFile(path: string, kind: FileKind): Buffer | undefined {
+  const { closeSync, openSync, readSync } = process.getBuiltinModule("node:fs");
   const descriptor = openSync(path, "r");
   try {
     const buffer = Buffer.alloc(CHUNK_BYTES);

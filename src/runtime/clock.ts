@@ -1,5 +1,4 @@
 /** All time, timers and randomness come from a `Clock`, so that tests and the simulation can control them. */
-import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { detached } from "./context.ts";
 
 /** One moment, read from both clocks of this machine. Instants are compared only with instants of the same clock. */
@@ -44,6 +43,7 @@ const RANDOM_POOL_BYTES = 4096;
  */
 function fillRandom(bytes: Buffer): Buffer {
   try {
+    const { closeSync, fstatSync, openSync, readSync } = process.getBuiltinModule("node:fs");
     const file = openSync("/dev/urandom", "r");
     try {
       if (fstatSync(file).isCharacterDevice() && readSync(file, bytes) === bytes.length) return bytes;

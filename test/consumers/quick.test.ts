@@ -13,7 +13,7 @@ import { install, pack, type Packed } from "./packed.ts";
 import { Servers } from "./servers.ts";
 
 /** The build's output. Every other file in the package must be committed, and be one of the documents. */
-const BUILT_FILE = /^dist\/(.*\.(js|cjs|d\.ts)|commonjs\/package\.json|third-party-licenses\.txt)$/;
+const BUILT_FILE = /^dist\/(.*\.(js|cjs|d\.ts)|(chunks|commonjs)\/package\.json|third-party-licenses\.txt)$/;
 const DOCUMENT = /^(package\.json|LICENSE|(README|SECURITY|CHANGELOG)\.md|docs\/.*\.(md|svg|yml|json)|examples\/.*)$/;
 
 /** A bundle is the hardest place to load an engine, so one of them runs on every engine in `npm test` too. */

@@ -1,5 +1,4 @@
 /** Lua scripts, named on the wire by their SHA-1. */
-import { createHash } from "node:crypto";
 import type { Command } from "./connection.ts";
 
 export interface Script {
@@ -11,6 +10,7 @@ export interface Script {
 }
 
 export function createScript(source: string, canReturn?: Script["canReturn"]): Script {
+  const { createHash } = process.getBuiltinModule("node:crypto");
   return { source, sha: createHash("sha1").update(source).digest("hex"), canReturn };
 }
 

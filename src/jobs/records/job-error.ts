@@ -1,5 +1,5 @@
 /** What a callback has thrown, as text that can be logged and stored. */
-import { inspect, types } from "node:util";
+import { isNativeError } from "node:util/types";
 import { printable } from "../../runtime/errors.ts";
 import { withoutSecrets } from "../../runtime/secrets.ts";
 import type { JobError } from "../job.ts";
@@ -42,7 +42,7 @@ export function errorOf(error: unknown): JobError | undefined {
  */
 function reasonOf(error: unknown, depth = 0): string {
   if (!isError(error) || typeof error.message !== "string")
-    return withoutArguments(inspect(withoutCommands(error), { depth: 0 }));
+    return withoutArguments(process.getBuiltinModule("node:util").inspect(withoutCommands(error), { depth: 0 }));
   if (error.message !== "") return withoutArguments(error.message, error);
   // Node.js has one of `errors` for each address of a host. Sequelize keeps the driver's error in `original`.
   const { errors, original, cause = original, code } = error as Error & Record<string, unknown>;
@@ -53,7 +53,7 @@ function reasonOf(error: unknown, depth = 0): string {
 
 /** Under Jest, the errors of Node.js come from another realm. */
 function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value);
+  return value instanceof Error || isNativeError(value);
 }
 
 /** Many subclasses of `Error` do not set `name`. */
