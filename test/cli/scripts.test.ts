@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
+import { uptime } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
@@ -38,13 +39,17 @@ function input(child: ChildProcess): NonNullable<ChildProcess["stdin"]> {
   return child.stdin ?? assert.fail();
 }
 
+function countdown(untilTermMs: number, killAfterMs: number): string {
+  return countdownLine(uptime() * 1_000, untilTermMs + killAfterMs, { killAfterMs, slackMs: 0 });
+}
+
 const TWO_THAT_IGNORE_TERM = "trap '' TERM; sleep 90 & echo $!; echo $$; wait; wait";
 
 test("the countdown sends SIGKILL before the lease expires, shortening --kill-after if necessary", () => {
   const lines = [30_000, 3_000, 100].map((remainingMs) =>
-    countdownLine(remainingMs, { killAfterMs: 5_000, slackMs: 250 }),
+    countdownLine(7_010, remainingMs, { killAfterMs: 5_000, slackMs: 250 }),
   );
-  assert.deepEqual(lines, ["24.750 5.000\n", "0.000 2.750\n", "0.000 0.000\n"]);
+  assert.deepEqual(lines, ["7010 24750 29750\n", "7010 0 2750\n", "7010 0 0\n"]);
 });
 
 for (const shell of SHELLS) {
@@ -72,10 +77,10 @@ for (const shell of SHELLS) {
   test(`watchdog under ${name}: the countdown stops the group, and a new line restarts the countdown`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
     // Both lines arrive together. The first countdown must not survive the second line.
-    input(guard.child).write("3 0\n3600 1\n");
+    input(guard.child).write(countdown(3_000, 0) + countdown(3_600_000, 1_000));
     await pause(3_500);
     assert(lives(command.pid));
-    input(guard.child).write("0.1 3600\n");
+    input(guard.child).write(countdown(100, 3_600_000));
     assert.equal((await command.finished).signal, "SIGTERM");
     assert.equal(guard.child.exitCode, null, "the guard stays until its input ends");
     input(guard.child).end();
@@ -86,7 +91,7 @@ for (const shell of SHELLS) {
     const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM);
     await command.shows(/^\d+\n\d+\n/);
     process.kill(-command.pid, "SIGSTOP");
-    input(guard.child).write("0.2 0.4\n");
+    input(guard.child).write(countdown(200, 400));
     assert.equal((await command.finished).signal, "SIGKILL");
     input(guard.child).end();
     await guard.finished;
@@ -96,16 +101,25 @@ for (const shell of SHELLS) {
     test(`watchdog under ${name}: end of input does not let a ${kind} outlive the countdown`, async () => {
       const { command, guard } = guarded(shell, kind, TWO_THAT_IGNORE_TERM, "3600");
       await command.shows(/^\d+\n\d+\n/);
-      input(guard.child).end("0.1 0.1\n");
+      input(guard.child).end(countdown(100, 100));
       assert.equal((await command.finished).signal, "SIGKILL");
       assert.equal((await guard.finished).stderr, "");
+    });
+
+    test(`watchdog under ${name}: a line that is read late does not postpone SIGKILL of a ${kind}`, async () => {
+      const { command, guard } = guarded(shell, kind, TWO_THAT_IGNORE_TERM);
+      await command.shows(/^\d+\n\d+\n/);
+      input(guard.child).write(countdownLine(0, uptime() * 1_000, { killAfterMs: uptime() * 500, slackMs: 0 }));
+      await until(() => !lives(command.pid), "COMMAND is gone", 20_000);
+      input(guard.child).end();
+      await guard.finished;
     });
   }
 
   test(`watchdog under ${name}: end of input does not spare a process that the countdown has orphaned`, async () => {
     const { command, guard } = guarded(shell, "tree", `sh -c 'trap "" TERM; echo $$; exec sleep 90' & wait`, "3600");
     const orphan = await command.commandPid();
-    input(guard.child).write("0 0.5\n");
+    input(guard.child).write(countdown(0, 500));
     await until(() => !lives(command.pid), "its parent has exited");
     input(guard.child).end();
     await until(() => !lives(orphan), "the orphan is gone", 20_000);
@@ -114,7 +128,7 @@ for (const shell of SHELLS) {
 
   test(`watchdog under ${name}: a countdown leaves no sleep behind`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
-    for (let at = 0; at < 10; at++) input(guard.child).write("200 5\n");
+    for (let at = 0; at < 10; at++) input(guard.child).write(countdown(200_000, 5_000));
     // Ten lines leave one countdown: the watchdog, its countdown process and one sleep.
     await until(() => groupSize(guard.pid) === 3, "one countdown is left");
     process.kill(-guard.pid, "SIGKILL");

@@ -2,8 +2,9 @@
 # $1: "group" (COMMAND leads its own session and process group) or "tree" (COMMAND and its descendants, one by one)
 # $2: the process id of COMMAND
 # $3: the seconds from TERM to KILL
-# Input: a line for each renewed lease: the seconds until TERM, the seconds from TERM until KILL, and for a tree "pid/start" of
-# the processes that holdfast has signaled. holdfast is its only writer, so the end of the input means that holdfast has ended.
+# Input: a line for each renewed lease: the system's uptime when the line was written, the time from then until TERM and until
+# KILL, all in milliseconds, and for a tree "pid/start" of the processes that holdfast has signaled. holdfast is its only
+# writer, so the end of the input means that holdfast has ended.
 # Output: a line when the countdown has run out.
 # This process leads a session of its own, so neither Ctrl-Z nor a signal for COMMAND's group reaches it.
 trap '' HUP INT QUIT TERM TSTP TTIN TTOU PIPE
@@ -68,25 +69,49 @@ terminate() {
   send TERM CONT
 }
 
-# Sleeps so that USR1 ends it at once and leaves no sleep behind.
+# Sleeps for $1 milliseconds, so that USR1 ends it at once and leaves no sleep behind.
 nap() {
-  sleep "$1" &
+  fraction=$((1000 + $1 % 1000))
+  sleep "$(($1 / 1000)).${fraction#1}" &
   wait "$!"
+}
+
+# Advances $elapsed to the time since the line was written. Fails without Linux's clock, which a shell can read without starting
+# a process. That clock counts in steps of 10 ms, so one step is deducted.
+read_clock() {
+  read -r uptime idle </proc/uptime || return 1
+  case $uptime in *.??) ;; *) return 1 ;; esac
+  # The leading 1 keeps a fraction such as 08 from being read as an octal number.
+  measured=$((${uptime%.*} * 1000 + 1${uptime#*.}0 - 1000 - written - 10))
+  [ "$measured" -le "$elapsed" ] || elapsed=$measured
+}
+
+# Returns $1 milliseconds after the line was written. sleep is relative, and a busy host starts it late. With a clock, each nap
+# therefore leaves a quarter of the time, in which the next one makes up for the delay.
+nap_until() {
+  while [ "$elapsed" -lt "$1" ]; do
+    if read_clock; then spare=$((($1 - elapsed) / 4)); else spare=0; fi
+    [ "$spare" -ge 25 ] || spare=0
+    step=$(($1 - elapsed - spare))
+    [ "$step" -le 0 ] || nap "$step"
+    elapsed=$((elapsed + step))
+  done
 }
 
 countdown() {
   trap 'kill -KILL "$!"; exit 0' USR1 # not TERM: sleep ignores it as we do
-  nap "$1"
+  elapsed=0
+  nap_until "$1"
   echo stopped
   # Listing the processes can take long on a busy host, and must not postpone KILL beyond the lease.
   if [ "$kind" = group ]; then
     terminate &
-    nap "$2"
+    nap_until "$2"
   else
     # TERM can orphan descendants, which only this process then knows. It therefore cannot be disarmed any more, and only the
     # pause can run concurrently.
     trap '' USR1
-    sleep "$2" &
+    nap_until "$2" &
     terminate
     wait "$!"
   fi
@@ -100,7 +125,7 @@ disarm() {
   timer=
 } 2>/dev/null
 
-while read -r until_term until_kill signaled; do
+while read -r written until_term until_kill signaled; do
   known=$signaled
   disarm
   countdown "$until_term" "$until_kill" &

@@ -5,6 +5,7 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { uptime } from "node:os";
 import type { ProcessEntry } from "../../../platform/process-list.ts";
 import { kill } from "../../../platform/process-tree.ts";
 import { systemClock } from "../../../runtime/clock.ts";
@@ -62,7 +63,7 @@ export class ShellWatchdog implements Watchdog {
   #start(): ChildProcess {
     const { pid, foreground, killAfterMs } = this.#options;
     const kind = foreground ? "tree" : "group";
-    const grace = seconds(killAfterMs);
+    const grace = (killAfterMs / 1_000).toFixed(3);
     // The script's path contains "holdfast", so passing it as an argument would let `pkill -f holdfast` kill the
     // watchdog.
     const child: ChildProcess = spawn(SHELL, ["-c", 'eval "$WATCHDOG"', "watchdog", kind, String(pid), grace], {
@@ -97,7 +98,9 @@ export class ShellWatchdog implements Watchdog {
     // A suspended watchdog does not read, so updates are dropped instead of buffered. It receives the next one when it
     // resumes.
     if (this.#leaseEndsMs === undefined || !pipe?.writable || pipe.writableNeedDrain) return;
-    pipe.write(countdownLine(this.#leaseEndsMs - systemClock.monotonicMs(), this.#options, this.#signaled));
+    // The uptime is read first, so that a pause between the two clocks cannot postpone the deadline.
+    const uptimeMs = uptime() * 1_000;
+    pipe.write(countdownLine(uptimeMs, this.#leaseEndsMs - systemClock.monotonicMs(), this.#options, this.#signaled));
   }
 
   /** The watchdog and its countdown are a process group of their own. */
@@ -107,17 +110,14 @@ export class ShellWatchdog implements Watchdog {
   }
 }
 
-/** The script's input: the seconds until SIGTERM, the seconds from then until SIGKILL, and the known processes. */
+/** The script's input: the uptime, the milliseconds from then until SIGTERM and SIGKILL, and the known processes. */
 export function countdownLine(
+  uptimeMs: number,
   remainingMs: number,
   { killAfterMs, slackMs }: WatchdogOptions,
   signaled: readonly string[] = [],
 ): string {
   const untilKill = Math.max(0, remainingMs - slackMs);
   const untilTerm = Math.max(0, untilKill - killAfterMs);
-  return `${[seconds(untilTerm), seconds(untilKill - untilTerm), ...signaled].join(" ")}\n`;
-}
-
-function seconds(ms: number): string {
-  return (ms / 1_000).toFixed(3);
+  return `${[...[uptimeMs, untilTerm, untilKill].map(Math.round), ...signaled].join(" ")}\n`;
 }
