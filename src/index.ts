@@ -66,8 +66,14 @@ export type { Finding } from "./core/diagnostics/finding.ts";
 export type { LockMode } from "./core/contract/queue.ts";
 export type { DeadlockMember, ErrorCode, LockHolder, LossReason } from "./runtime/errors.ts";
 export type { CampaignOptions, Election, LeadOptions } from "./core/locks/recipes/election.ts";
-export type { AcquireEvent, DeadlockEvent, HoldEvent, RunEvent, SingleFlightEvent } from "./core/locks/channels.ts";
-export type { OutageEvent } from "./core/outage/outages.ts";
+export type {
+  AcquireEvent,
+  DeadlockEvent,
+  HoldEvent,
+  OutageEvent,
+  RunEvent,
+  SingleFlightEvent,
+} from "./core/locks/channels.ts";
 export type { HeldName } from "./core/locks/codec.ts";
 export type { HeldLock } from "./core/locks/holds/held-lock.ts";
 export type { EvictOptions } from "./core/locks/lock-manager.ts";

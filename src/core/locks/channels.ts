@@ -6,6 +6,8 @@ import { channel, type Channel, tracingChannel, type TracingChannel } from "node
 import type { DeadlockMember, LockLostError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 
+export type { OutageEvent } from "../outage/outages.ts";
+
 /** The event of `tracing:holdfast:acquire:*`. One request uses the same object from `start` to `asyncEnd`. */
 export interface AcquireEvent {
   readonly name: string;
