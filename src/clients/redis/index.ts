@@ -1,5 +1,6 @@
 /** The Redis client layer of the engines. It knows nothing about locks. */
 export { PRIORITY } from "./call-queue.ts";
+export type { Command } from "./connection.ts";
 export { ProxyRefusalError } from "./topology/proxy.ts";
 export { type NewConnection, RedisClient, type SendOptions } from "./client.ts";
 export { isUnavailableCommand, RedisOutcomeUnknownError, RedisReplyError, replyCode, sendAgain } from "./errors.ts";

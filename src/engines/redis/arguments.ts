@@ -15,6 +15,8 @@ export class ArgumentEncoder {
   /** The fields of `#previous` after its id. Consecutive requests usually have the same. */
   #terms = "";
   #termsChannel = "";
+  /** The terms of most releases. A batch compares the same string faster than two equal ones. */
+  #plainRelease: { readonly channel: string; readonly terms: string } | undefined;
 
   constructor(wakeups: { readonly channel: string }, rememberMs: number) {
     this.#wakeups = wakeups;
@@ -22,6 +24,11 @@ export class ArgumentEncoder {
   }
 
   request(request: LeaseRequest): string {
+    return request.requestId + this.requestTerms(request);
+  }
+
+  /** The fields after the id. */
+  requestTerms(request: LeaseRequest): string {
     const { channel } = this.#wakeups;
     if (this.#previous === undefined || channel !== this.#termsChannel || !haveSameTerms(request, this.#previous)) {
       const { ttlMs, pendingTtlMs, minHoldMs, weight = 1 } = request;
@@ -32,13 +39,22 @@ export class ArgumentEncoder {
       this.#previous = request;
       this.#termsChannel = channel;
     }
-    return request.requestId + this.#terms;
+    return this.#terms;
   }
 
-  /** If the release grants `successor`, it also renews it. */
-  release(requestId: string, removal: Removal, successor?: Waiter): string {
+  release(requestId: string, removal: Removal): string {
+    return requestId + this.releaseTerms(removal);
+  }
+
+  /** The fields after the id. If the release grants `successor`, it also renews it. */
+  releaseTerms(removal: Removal, successor?: Waiter): string {
+    const { channel } = this.#wakeups;
+    const isPlain = removal === "1" && successor === undefined;
+    if (isPlain && this.#plainRelease?.channel === channel) return this.#plainRelease.terms;
     const renewal = successor === undefined ? "" : `${successor.requestId} ${successor.ttlMs}`;
-    return `${requestId}\0${removal}\0${renewal}\0${this.#wakeups.channel}`;
+    const terms = `\0${removal}\0${renewal}\0${channel}`;
+    if (isPlain) this.#plainRelease = { channel, terms };
+    return terms;
   }
 
   /** The channel, the client, its published value and its weight. */

@@ -3,12 +3,11 @@
  * order. Pipelining does not ensure that: a command that the server refuses with NOSCRIPT or a redirection is sent
  * again, and the one behind it may have succeeded by then. See internals/design/redis.md.
  */
-import { Batcher } from "../../core/lease/batcher.ts";
 import { nextTick, yieldToEventLoop } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { TransientMap } from "../../runtime/transient.ts";
-import { toEngineError } from "./errors.ts";
-import { type Item, MAX_ITEMS, type RunOptions, type ScriptName, type ScriptRunner } from "./script-runner.ts";
+import { type Call, CallBatch, type CallKind } from "./call-batch.ts";
+import { MAX_ITEMS, type ScriptRunner } from "./script-runner.ts";
 
 /** Small enough that the server works on one command while the client prepares the next. */
 const SMALL_BATCH = 16;
@@ -20,77 +19,64 @@ const BUSY_NAMES = 64;
 
 type Reader<T> = (answer: unknown) => T | Promise<T>;
 
-/** The calls of one script. */
-interface Lane {
-  readonly script: ScriptName;
-  readonly optionsFor: (items: readonly Item[]) => RunOptions;
-  readonly batcher: Batcher<Item, unknown>;
-}
-
-/** Requests that wait for earlier calls, and then share one command. */
+/** Requests for one name that wait for earlier calls, and then share one command. */
 interface Group {
-  readonly items: Item[];
+  readonly calls: Call[];
   readonly earlier: Set<Promise<unknown>>;
   readonly answers: Promise<readonly unknown[]>;
 }
 
-/** Each promise settles when all calls of its kind have been answered. */
+/** The unanswered calls on one name. Each promise settles when all calls of its kind have been answered. */
 interface Unanswered {
+  readonly name: string;
   requests: Promise<unknown> | undefined;
   removals: Promise<unknown> | undefined;
   /** The group that is still open to further requests. */
   group: Group | undefined;
+  /** The batch of the latest call. Those of the earlier calls have been sent. */
+  batch: CallBatch | undefined;
 }
 
 export class CallOrder {
   readonly #runner: ScriptRunner;
-  readonly #requests: Lane;
-  readonly #releases: Lane;
+  readonly #unsent: Record<CallKind, CallBatch | undefined> = { request: undefined, release: undefined };
   /** By name and not by key: a key is a new string in every call, which would have to be hashed again. */
   readonly #names = new TransientMap<string, Unanswered>();
 
   constructor(runner: ScriptRunner) {
     this.#runner = runner;
-    this.#requests = this.#lane("request", (items) => ({
-      isReplicated: true,
-      isResent: true,
-      unanswered: () => items.forEach(({ delivery }) => delivery?.unanswered()),
-      refused: (error) => items.forEach(({ delivery }) => delivery?.refused(error)),
-    }));
-    this.#releases = this.#lane("release", () => ({ isRetriedByCaller: true }));
   }
 
   /**
    * Sends a request once the earlier requests for its name have been answered. Unless it `queues`, it waits for earlier
    * removals too. A request that queues may overtake a release, which then grants it.
    */
-  request<T>(name: string, item: Item, queues: boolean, read: Reader<T>): Promise<T> {
-    const isAlone = this.#names.size === 0;
-    const calls = this.#callsOn(name);
-    const removals = queues ? undefined : calls.removals;
-    if (calls.requests === undefined && removals === undefined) {
-      const answered = this.#sendRequest(calls, item, isAlone, read);
-      this.#track(name, calls, "requests", answered);
-      return answered;
-    }
-    const group = calls.group ?? this.#openGroup(name, calls);
-    if (removals !== undefined) group.earlier.add(removals);
-    const index = group.items.push(item) - 1;
-    if (group.items.length === MAX_ITEMS) calls.group = undefined;
-    return group.answers.then((answers) => read(answers[index]));
+  request<T>(name: string, call: Call, queues: boolean, read: Reader<T>): Promise<T> {
+    const unanswered = this.#unansweredOn(name);
+    const removals = queues ? undefined : unanswered.removals;
+    if (unanswered.requests !== undefined || removals !== undefined)
+      return this.#addToGroup(unanswered, call, removals, read);
+    const answered = this.#addToBatch("request", unanswered, call, read);
+    unanswered.requests = answered;
+    return answered;
   }
 
   /** Sends a release or withdrawal. It never waits for earlier calls, because that would delay the handoff. */
-  release(name: string, item: Item, read: (answer: unknown) => void = ignore): Promise<void> {
-    if (this.#names.get(name)?.requests !== undefined) flushFor(this.#requests, item);
-    return this.removal(name, this.#send(this.#releases, item, this.#names.size === 0, read));
+  release(name: string, call: Call, read: (answer: unknown) => void = ignore): Promise<void> {
+    const unanswered = this.#unansweredOn(name);
+    const answered = this.#addToBatch("release", unanswered, call, read);
+    if (unanswered.removals !== undefined) return this.removal(name, answered);
+    unanswered.removals = answered;
+    return answered;
   }
 
   /** Records a call that removes a request, so that later calls can wait for it. */
   removal<T>(name: string, answered: Promise<T>): Promise<T> {
-    const calls = this.#callsOn(name);
+    const unanswered = this.#unansweredOn(name);
     const latest = (): Promise<T> => answered;
-    this.#track(name, calls, "removals", calls.removals?.then(latest, latest) ?? answered);
+    const all = unanswered.removals?.then(latest, latest) ?? answered;
+    unanswered.removals = all;
+    this.#forgetWhenSettled(unanswered, all);
     return answered;
   }
 
@@ -98,19 +84,19 @@ export class CallOrder {
   settled(names: Iterable<string> = this.#names.keys()): Promise<unknown> | undefined {
     const earlier: Promise<unknown>[] = [];
     for (const name of names) {
-      const calls = this.#names.get(name);
-      if (calls === undefined) continue;
+      const unanswered = this.#names.get(name);
+      if (unanswered === undefined) continue;
       // A later request may have to wait for the caller, so it must not join a group that the caller waits for.
-      calls.group = undefined;
-      earlier.push(...[calls.requests, calls.removals].filter((each) => each !== undefined));
+      unanswered.group = undefined;
+      earlier.push(...[unanswered.requests, unanswered.removals].filter((each) => each !== undefined));
     }
     return earlier.length === 0 ? undefined : Promise.allSettled(earlier);
   }
 
   /** Must precede any command that may not overtake earlier calls. */
   flush(): void {
-    this.#requests.batcher.flush();
-    this.#releases.batcher.flush();
+    this.#send(this.#unsent.request);
+    this.#send(this.#unsent.release);
   }
 
   /** On a sharded server, other names cannot join a batch, so waiting for them would gain nothing. */
@@ -118,84 +104,99 @@ export class CallOrder {
     return this.#names.size > BUSY_NAMES && !this.#runner.isSharded;
   }
 
-  #lane(script: ScriptName, optionsFor: Lane["optionsFor"]): Lane {
-    const batcher = new Batcher<Item, unknown>({
-      maxSize: () => (this.#isBusy ? MAX_ITEMS : SMALL_BATCH),
-      send: (items) => this.#runner.run(script, [], items, optionsFor(items)),
-      schedule: (flush) => (this.#isBusy ? void yieldToEventLoop().then(flush) : nextTick(flush)),
-      retrySeparately: this.#runner.mayBeOneItem,
+  /** Resolves to what `read` makes of the call's answer. */
+  #addToBatch<T>(kind: CallKind, unanswered: Unanswered, call: Call, read: Reader<T>): Promise<T> {
+    // The call must not overtake one of the other kind on its name.
+    if (unanswered.batch?.kind !== kind) this.#send(unanswered.batch);
+    if (this.#runner.isSharded && this.#unsent[kind] !== unanswered.batch) this.#send(this.#unsent[kind]);
+    const batch = (this.#unsent[kind] ??= new CallBatch(this.#runner, kind));
+    const index = batch.add(call);
+    unanswered.batch = batch;
+
+    const isOnlyCall = this.#names.size === 1 && (unanswered.requests ?? unanswered.removals) === undefined;
+    if (isOnlyCall || batch.size >= (this.#isBusy ? MAX_ITEMS : SMALL_BATCH)) this.#send(batch);
+    else if (batch.size === 1) this.#sendSoon(batch);
+
+    const answered: Promise<T> = batch.answers.then((answers) => {
+      this.#forget(unanswered, answered);
+      return read(unlessError(answers[index]));
     });
-    return { script, optionsFor, batcher };
+    return answered;
   }
 
-  #sendRequest<T>(calls: Unanswered, item: Item, isAlone: boolean, read: Reader<T>): Promise<T> {
-    if (calls.removals !== undefined) flushFor(this.#releases, item);
-    return this.#send(this.#requests, item, isAlone, read);
+  #sendSoon(batch: CallBatch): void {
+    const send = (): void => this.#send(batch);
+    if (this.#isBusy) void yieldToEventLoop().then(send);
+    else nextTick(send);
   }
 
-  /** Resolves to what `read` makes of the item's answer. With `isAlone`, no other call is unanswered. */
-  #send<T>(lane: Lane, item: Item, isAlone: boolean, read: Reader<T>): Promise<T> {
-    // A lone call skips the batcher, whose promises are a measurable part of an uncontended lock.
-    if (isAlone) {
-      const options = lane.optionsFor([item]);
-      return this.#runner
-        .send(lane.script, [item.key], item.args, options)
-        .then((reply) => read(this.#runner.read(reply, 1, options)[0]), rethrow);
-    }
-    if (this.#runner.isSharded && lane.batcher.some(({ key }) => key !== item.key)) lane.batcher.flush();
-    return lane.batcher.add(item).then(read, rethrow);
+  /** Has no effect on a batch that has been sent. */
+  #send(batch: CallBatch | undefined): void {
+    if (batch === undefined || this.#unsent[batch.kind] !== batch) return;
+    this.#unsent[batch.kind] = undefined;
+    batch.send();
   }
 
-  #openGroup(name: string, calls: Unanswered): Group {
-    const items: Item[] = [];
-    const earlier = new Set([calls.requests ?? Promise.resolve()]);
+  #addToGroup<T>(unanswered: Unanswered, call: Call, removals: Unanswered["removals"], read: Reader<T>): Promise<T> {
+    const group = unanswered.group ?? this.#openGroup(unanswered);
+    if (removals !== undefined) group.earlier.add(removals);
+    const index = group.calls.push(call) - 1;
+    if (group.calls.length === MAX_ITEMS) unanswered.group = undefined;
+    return group.answers.then((answers) => read(answers[index]));
+  }
+
+  #openGroup(unanswered: Unanswered): Group {
+    const calls: Call[] = [];
+    const earlier = new Set([unanswered.requests ?? Promise.resolve()]);
     const send = async (): Promise<readonly unknown[]> => {
       try {
         for (const call of earlier) await call.catch(rethrowOutage);
       } finally {
-        if (calls.group?.items === items) calls.group = undefined;
+        if (unanswered.group?.calls === calls) unanswered.group = undefined;
       }
       // A single request has no order to keep, so it can share a command with other names.
-      if (items.length === 1) return await this.#sendRequest(calls, items[0] as Item, false, (answer) => [answer]);
+      if (calls.length === 1) return await this.#addToBatch("request", unanswered, calls[0] as Call, (one) => [one]);
       this.flush();
-      const { script, optionsFor } = this.#requests;
-      return await this.#runner.run(script, [], items, optionsFor(items)).catch(rethrow);
+      const batch = new CallBatch(this.#runner, "request");
+      for (const call of calls) batch.add(call);
+      batch.send();
+      return (await batch.answers).map(unlessError);
     };
-    const group = { items, earlier, answers: send() };
-    calls.group = group;
-    this.#track(name, calls, "requests", group.answers);
+    const group = { calls, earlier, answers: send() };
+    unanswered.group = group;
+    unanswered.requests = group.answers;
+    this.#forgetWhenSettled(unanswered, group.answers);
     return group;
   }
 
-  #callsOn(name: string): Unanswered {
-    let calls = this.#names.get(name);
-    if (calls === undefined) {
-      calls = { requests: undefined, removals: undefined, group: undefined };
-      this.#names.set(name, calls);
+  #unansweredOn(name: string): Unanswered {
+    let unanswered = this.#names.get(name);
+    if (unanswered === undefined) {
+      unanswered = { name, requests: undefined, removals: undefined, group: undefined, batch: undefined };
+      this.#names.set(name, unanswered);
     }
-    return calls;
+    return unanswered;
   }
 
-  #track(name: string, calls: Unanswered, kind: "requests" | "removals", answered: Promise<unknown>): void {
-    calls[kind] = answered;
-    const forget = (): void => {
-      if (calls[kind] !== answered) return;
-      calls[kind] = undefined;
-      if ((calls.requests ?? calls.removals) === undefined) this.#names.delete(name);
-    };
+  #forgetWhenSettled(unanswered: Unanswered, answered: Promise<unknown>): void {
+    const forget = (): void => this.#forget(unanswered, answered);
     answered.then(forget, forget);
   }
-}
 
-/** Sends the batch of `lane` if `item` would otherwise overtake a call on its name there. */
-function flushFor({ batcher }: Lane, item: Item): void {
-  if (batcher.some(({ key }) => key === item.key)) batcher.flush();
+  /** Has no effect if a later call of the same kind has taken the place of `answered`. */
+  #forget(unanswered: Unanswered, answered: Promise<unknown>): void {
+    if (unanswered.requests === answered) unanswered.requests = undefined;
+    else if (unanswered.removals === answered) unanswered.removals = undefined;
+    else return;
+    if ((unanswered.requests ?? unanswered.removals) === undefined) this.#names.delete(unanswered.name);
+  }
 }
 
 function ignore(): void {}
 
-function rethrow(error: unknown): never {
-  throw toEngineError(error);
+function unlessError(answer: unknown): unknown {
+  if (answer instanceof Error) throw answer;
+  return answer;
 }
 
 /** Otherwise each group would wait for a timeout of its own. */

@@ -1,5 +1,6 @@
 /** Runs a script on one or many names, and splits the reply into answers and wake-ups. */
 import {
+  type Command,
   type RedisClient,
   RedisReplyError,
   type Script,
@@ -7,7 +8,7 @@ import {
   type SendOptions,
 } from "../../clients/redis/index.ts";
 import type { Replicated } from "../../clients/redis/replicator.ts";
-import type { Delivery, StoreEvents } from "../../core/contract/lease-store.ts";
+import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
@@ -23,17 +24,12 @@ export type ScriptName = keyof Scripts;
 export interface Item {
   readonly key: string;
   readonly args: readonly string[];
-  /** Only for a request. */
-  readonly delivery?: Delivery | undefined;
 }
 
 export interface RunOptions extends SendOptions {
   /** Whether a grant counts only when `minReplicas` replicas have it. */
   readonly isReplicated?: boolean;
-  /**
-   * For `run` and `send`: whether the command is repeated once after a lost connection, before later calls on its
-   * names.
-   */
+  /** For `run`: whether the command is repeated once after a lost connection, before later calls on its names. */
   readonly isResent?: boolean;
   /**
    * For `runMany` in a Cluster: how long after the first answer the items that are still unanswered count as failed.
@@ -97,32 +93,18 @@ export class ScriptRunner {
     return this.#settings.recoveryMs > 0 && !this.isSharded;
   }
 
-  /** Sends one command and resolves to one answer per item. `head` precedes the items' arguments. */
-  run(
-    script: ScriptName,
-    head: readonly string[],
-    items: readonly Item[],
-    options: RunOptions,
-  ): Promise<readonly unknown[]> {
-    const keys = items.map((item) => item.key) as [string, ...string[]];
-    const args = head.slice();
-    for (const item of items) for (const arg of item.args) args.push(arg);
-    return this.send(script, keys, args, options).then((reply) => this.read(reply, items.length, options));
+  /** Sends one command and resolves to one answer per key. */
+  run(script: ScriptName, keys: Command, args: readonly string[], options: RunOptions): Promise<readonly unknown[]> {
+    return this.#start(script, keys, args, options).then((reply) => this.#read(reply, keys.length, options));
   }
 
-  /** The first half of `run`. The result must be passed to `read`. */
-  send(
-    script: ScriptName,
-    keys: readonly [string, ...string[]],
-    args: readonly string[],
-    options: RunOptions,
-  ): Promise<unknown> {
+  #start(script: ScriptName, keys: Command, args: readonly string[], options: RunOptions): Promise<unknown> {
     const { cleanup, protection } = this;
     const compiled = this.#scriptsFor(protection)[script];
     const readsMarker = script === "restore" || (script === "request" && this.obeysRollCalls);
     const allKeys = readsMarker ? ([...keys, this.#markerKey] as const) : keys;
     const seal = script === "request" ? this.#topology.sealOf(keys[0]) : [];
-    const send = () => this.#send(compiled, allKeys, [...args, ...seal, this.#canary()], options);
+    const send = () => this.#send(compiled, allKeys, args.concat(seal, this.#canary()), options);
     if (cleanup === undefined || script === "expire" || options.skipsCleanup === true) return send();
     cleanup.touch();
     if (protection !== "on" || !this.isSharded) return send();
@@ -150,12 +132,7 @@ export class ScriptRunner {
     return scripts;
   }
 
-  #send(
-    script: Script,
-    keys: readonly [string, ...string[]],
-    args: readonly string[],
-    options: RunOptions,
-  ): Promise<unknown> {
+  #send(script: Script, keys: Command, args: readonly string[], options: RunOptions): Promise<unknown> {
     const { minReplicas: replicas, replicaTimeoutMs: waitMs } = this.#settings;
     const sendOnce = (): Promise<unknown> =>
       this.#waitsForReplicas(options)
@@ -164,7 +141,7 @@ export class ScriptRunner {
     return options.isResent === true ? sendAgain(sendOnce) : sendOnce();
   }
 
-  read(result: unknown, count: number, options: RunOptions): readonly unknown[] {
+  #read(result: unknown, count: number, options: RunOptions): readonly unknown[] {
     if (!this.#waitsForReplicas(options)) return readAnswers(result, count, this.#events);
     const { reply, replicas } = result as Replicated;
     const isConfirmed = replicas >= this.#settings.minReplicas;
@@ -179,7 +156,7 @@ export class ScriptRunner {
 
   /**
    * Runs any number of idempotent items in concurrent commands, which are resent once after a lost connection. The
-   * answer to an item that failed is its `Error`.
+   * answer to an item that failed is its `Error`. `head` precedes the items' arguments.
    */
   async runMany(
     script: ScriptName,
@@ -191,8 +168,10 @@ export class ScriptRunner {
     const impatient = Promise.withResolvers<void>();
     let timer: Timer | undefined;
     const runGroup = async (group: readonly Item[]): Promise<void> => {
+      const keys = group.map(({ key }) => key) as [string, ...string[]];
+      const args = head.concat(...group.map((item) => item.args));
       try {
-        const replies = await sendAgain(() => this.run(script, head, group, options));
+        const replies = await sendAgain(() => this.run(script, keys, args, options));
         group.forEach((item, index) => answers.set(item, replies[index]));
         if (this.#redis.cluster && options.patienceMs !== undefined) {
           timer ??= startTimeout(this.#settings.clock, options.patienceMs, impatient.resolve);

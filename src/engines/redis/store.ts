@@ -125,21 +125,20 @@ export class RedisStore implements LeaseStore {
     const key = this.#key(request.name);
     const policyCheck = this.#protection?.check(key);
     const seal = this.#recovery?.sealOf(key) ?? [];
-    const answered = this.#request(request, delivery).then(
+    const answered = this.#request(request, key, delivery).then(
       (answer) => answer ?? this.#requestAfterFlush(request, delivery, seal),
-      this.#noteSharding,
     );
     // Both share a round trip. The engine withdraws a request that is rejected.
     return policyCheck === undefined ? answered : Promise.all([answered, policyCheck]).then(([answer]) => answer);
   }
 
   /** Resolves to undefined if the server has been flushed. */
-  #request(request: LeaseRequest, delivery: Delivery | undefined): Promise<Answer | undefined> {
+  #request(request: LeaseRequest, key: string, delivery: Delivery | undefined): Promise<Answer | undefined> {
     const { name, requestId } = request;
     const { runner, order, wakeups, encoder } = this.#open;
     wakeups.markIfSilent();
-    const item = { key: this.#key(name), args: [encoder.request(request)], delivery };
-    const answered = order.request(name, item, request.wait && !request.steal, (reply) => {
+    const call = { key, requestId, terms: encoder.requestTerms(request), delivery };
+    const answered = order.request(name, call, request.wait && !request.steal, (reply) => {
       if (reply === CLOSED) return undefined;
       if (request.minHoldMs > 0) runner.cleanup?.sweepAfter(request.minHoldMs);
       if (reply !== UNCONFIRMED) return this.#answerTo(request, reply);
@@ -159,16 +158,10 @@ export class RedisStore implements LeaseStore {
     await this.#recovery?.reopened(request.name, seal);
     // The roll call has replaced this request with a new one.
     if (this.#open.events.requests?.has(request.requestId) === false) return { state: "gone", reason: "expired" };
-    const answer = await this.#request(request, delivery);
+    const answer = await this.#request(request, this.#key(request.name), delivery);
     if (answer !== undefined) return answer;
     throw new EngineUnavailableError("Redis: the recovery marker is missing again. Check what deletes or evicts keys.");
   }
-
-  /** A service can be sharded after the client has connected. The engine's next attempt then omits the marker. */
-  readonly #noteSharding = (error: Error): never => {
-    this.#open.runner.mayBeOneItem(error.cause);
-    throw error;
-  };
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
     const areHolders = renewals[0]?.isWaiting !== true;
@@ -374,10 +367,11 @@ export class RedisStore implements LeaseStore {
     const { events, order, encoder } = this.#open;
     this.#successors.remove(name, requestId);
     const successor = this.#successors.toRenew(name);
-    const item = { key: this.#key(name), args: [encoder.release(requestId, removal, successor)] };
-    if (successor === undefined) return order.release(name, item);
+    const terms = encoder.releaseTerms(removal, successor);
+    const call = { key: this.#key(name), requestId, terms, delivery: undefined };
+    if (successor === undefined) return order.release(name, call);
     const lease = { from: instant(this.#options.clock), ttlMs: successor.ttlMs };
-    return order.release(name, item, (answer) => {
+    return order.release(name, call, (answer) => {
       const token = successorToken(answer);
       if (token === undefined) return;
       this.#successors.remove(name, successor.requestId);

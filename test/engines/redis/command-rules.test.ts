@@ -8,7 +8,7 @@ import { EngineUnavailableError } from "../../../src/runtime/errors.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { observe, ScriptedCalls } from "../../core/scripted-calls.ts";
 
-const item = (key) => ({ key, args: [key] });
+const item = (key) => ({ key, args: [key], requestId: key, terms: "" });
 const keysOf = (calls) => calls.map(({ args }) => args[1].join(""));
 
 function stage({ minReplicas = 0, cluster = false, mayBeProxy = false } = {}) {
@@ -60,6 +60,20 @@ test("names share a command unless they may be on different shards", async () =>
     for (const name of "abc") request(name);
     assert.deepEqual(keysOf(await calls.expect(...expected.map(() => "run"))), expected);
   }
+});
+
+test("a command repeats the terms of a call only if they differ from those of the previous call", async () => {
+  const { calls, order } = stage();
+  for (const [name, terms] of Object.entries({ a: "1", b: "1", c: "1", d: "2", e: "1" }))
+    void order.release(name, { ...item(name), terms });
+  assert.deepEqual((await calls.expect("run", "run"))[1].args[2], ["b1", "c", "d2", "e1", "canary"]);
+});
+
+test("a lone request that a newly sharded service refuses marks the service as sharded", async () => {
+  const { calls, runner, request } = stage();
+  const outcome = request("a");
+  await calls.answer("run", new RedisReplyError("CROSSSLOT refused"));
+  assert.deepEqual([outcome.state, runner.isSharded], ["rejected", true]);
 });
 
 test("a request that does not queue waits for every earlier release, and shares an outage", async () => {
@@ -131,7 +145,7 @@ test("a flush sends both kinds of calls before the next command", async () => {
   for (const name of "ab") request(name);
   void order.release("c", item("c"));
   order.flush();
-  void runner.run("renew", [], [item("d")], {});
+  void runner.run("renew", ["d"], ["d"], {});
   const sent = await calls.expect("run", "run", "run", "run");
   assert.deepEqual(
     sent.map(({ args }) => args[2]),
@@ -163,7 +177,7 @@ test("a protected key is listed by its script, or on shards by the client before
     const { calls, runner } = stage({ cluster });
     runner.cleanup = { touch: () => void calls.method("touch")(), register: calls.method("register") };
     runner.protection = protection;
-    void runner.run(script, [], [item("a")], {});
+    void runner.run(script, ["a"], [], {});
     for (const names of sequence) {
       const { name, args, answer } = (await calls.expect(...names.split(" "))).at(-1);
       if (name === "run") assert.ok(args[0].source.includes(`INDEX = ${settings}`));
@@ -175,7 +189,7 @@ test("a protected key is listed by its script, or on shards by the client before
 
 test("scripts are compiled once, and again when the server turns out to be sharded", async () => {
   const { calls, runner } = stage();
-  const run = () => void runner.run("renew", [], [item("a")], {});
+  const run = () => void runner.run("renew", ["a"], [], {});
   run();
   run();
   runner.mayBeOneItem(new RedisReplyError("CROSSSLOT"));

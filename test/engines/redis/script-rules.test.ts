@@ -60,9 +60,9 @@ testBoundaries(async (t) => {
 /** Operations on one key. Each resolves to its `reply`, all its commands, and those that write or publish. */
 function scripts(settings, key = "k") {
   const loaded = loadScripts({ rememberMs: REMEMBER_MS, cluster: false, ...settings });
-  async function run(name, args, count = 1) {
+  async function run(name, args, keys = [key]) {
     const program = `${HARNESS}return { (function()\n${loaded[name].source}\nend)(), log }`;
-    const [reply, log] = await server.command("EVAL", program, count, ...Array(count).fill(key), ...args);
+    const [reply, log] = await server.command("EVAL", program, keys.length, ...keys, ...args);
     const writes = log.filter((line) => /^(SET \S+ \w|HSET|HDEL|DEL|PE|Z|RESTORE)/.test(line));
     const published = log
       .filter((line) => line.startsWith("PUBLISH"))
@@ -148,6 +148,24 @@ test("an uncontended lock costs one read and one write, and a moving slot keeps 
   assert.deepEqual((await request("d")).writes, ["RESTORE moving", "HSET moving", "PEXPIRE moving 901000"]);
 });
 
+test("a batch reads all keys at once, and only the first call on a name relies on that", async () => {
+  const { run, encode, request } = await stage();
+  const commands = ({ log }) => log.map((line) => line.split(" ")[0]).join(" ");
+  assert.equal(commands(await run("request", [encode("a"), "b"], ["x", "y"])), "MGET EXISTS SET SET");
+  assert.equal(commands(await run("release", ["a\x001\0\0me", "b"], ["x", "y"])), "MGET SET SET");
+  for (const id of "ab") await request(id);
+  const keys = ["new", "x", "k", "x", "new", "k"];
+  const { reply } = await run("request", [encode("c"), "d", "e", "f", encode("g", { wait: false }), "h"], keys);
+  assert.deepEqual(
+    reply.map((answer) => answer[0] ?? answer),
+    [TOKEN, TOKEN + 1, "p", "p", "b", "b"],
+  );
+  const released = await run("release", ["a\x001\0\0me", "b", "c", "c"], ["k", "k", "new", "new"]);
+  assert.deepEqual(released.reply.slice(4), [`g${TOKEN + 1} b`, `g${TOKEN + 2} e`]);
+  await server.command("HSET", "theirs", "field", "value");
+  await assert.rejects(run("request", [encode("i"), "j", "k"], ["y", "absent", "theirs"]), /UNKNOWN_FORMAT/);
+});
+
 test("a handoff reads only the requests that it changes", async () => {
   const { request, renew, release } = await stage();
   const reads = ({ log }) =>
@@ -207,7 +225,7 @@ test("one run can add and remove more fields than one command takes", async () =
   await run(
     "request",
     Array.from({ length: 1_100 }, (_, n) => encode(`r${n}`, shared(Infinity))),
-    1_100,
+    Array(1_100).fill("k"),
   );
   assert.deepEqual((await release("a")).writes, ["HSET k", "HSET k", "HSET k", "HDEL k", "HDEL k"]);
   assert.equal(await server.command("HLEN", "k"), 1_102);
@@ -259,7 +277,7 @@ test("a subscribed waiter overtakes up to 32 crashed ones that cannot be dropped
     await run(
       "request",
       channels.map((channel, n) => encode(`w${n}`, { channel })),
-      channels.length,
+      channels.map(() => "k"),
     );
     const { published, log } = await release("a");
     assert.deepEqual(published.slice(probes), [`${channels[granted]} g w${granted}`]);

@@ -193,7 +193,7 @@ test("only a request that queues may overtake a release, and each one listens fo
 
 test("only a minimum hold schedules a sweep", async (t) => {
   const { calls, store } = await stage(t);
-  const { mock } = t.mock.method(ScriptRunner.prototype, "send");
+  const { mock } = t.mock.method(ScriptRunner.prototype, "run");
   const delays = [];
   for (const minHoldMs of [0, 500]) {
     void store.request({ ...REQUEST, minHoldMs });

@@ -54,7 +54,13 @@ function redis_commands.MGET(...)
   return reply
 end
 
-function redis_commands.EXISTS(key) return find(key) and 1 or 0 end
+function redis_commands.EXISTS(...)
+  local count = 0
+  for _, key in ipairs({ ... }) do
+    if find(key) then count = count + 1 end
+  end
+  return count
+end
 
 function redis_commands.SET(key, value, ...)
   local options = { ... }

@@ -7,19 +7,23 @@
 --            '1' to keep a minimum hold, '0' to end it, or 's' to end it and withdraw a steal, which may still arrive
 --            '', or the request id of the caller's next waiter, a space and its TTL in ms once held
 --            the channel of the caller's process
+--          A request id alone has the other fields of the previous release.
 -- Returns  0, or an answer for each request followed by the wake-ups for the caller's process. The answer is 'r' .. TOKEN if
 --          the script has granted that waiter and renewed it, and otherwise 0. A single entry is returned without the list.
 
 local redis, KEYS, ARGV = redis, KEYS, ARGV
-local others, state
+-- One call reads all keys. MGET does not fail when a key is a hash.
+local strings = redis.call('MGET', unpack(KEYS))
 
--- Fast path for names with one holder and no waiters; see queue/storage.lua. Releases of one name stay in order.
+-- Fast path for names with one holder and no waiters; see queue/storage.lua.
+-- Only the first release of a name may use what was read above, which also keeps the releases of one name in order.
+local isSeen, others, keepsMinHold, successor = {}, nil, nil, nil
 for n = 1, #KEYS do
-  local key, id, keepsMinHold = KEYS[n], struct.unpack('ss', ARGV[n])
-  -- MGET does not fail when the key is a hash.
-  state = redis.call('MGET', key)[1] or redis.call('HGET', key, 'queue')
-  local done = false
-  if state and #state >= 42 + #id and not (others and others[key]) then
+  local key, id, done = KEYS[n], ARGV[n], false
+  if string.find(id, '\0', 1, true) then id, keepsMinHold, successor = struct.unpack('sss', id) end
+  local state = not isSeen[key] and (strings[n] or redis.call('HGET', key, 'queue'))
+  isSeen[key] = true
+  if state and strings[n] and #state >= 42 + #id then
     -- Read as an 'H' string: the token is followed by two times, the minimum hold, the limit, and the length of the request id.
     local kind, token, _, _, minHold, _, length = struct.unpack('<Bc8ddddB', state)
     if kind == 72 and string.sub(state, 43, 42 + length) == id and (minHold == 0 or keepsMinHold == '0') then
@@ -30,8 +34,7 @@ for n = 1, #KEYS do
   end
   if not done then
     others = others or {}
-    others[#others + 1] = n
-    others[key] = true
+    others[#others + 1] = { n, state, id, keepsMinHold, successor }
   end
 end
 if not others then return 0 end
@@ -57,9 +60,9 @@ end
 
 local answers = {}
 for n = 1, #KEYS do answers[n] = 0 end
-for _, n in ipairs(others) do
-  openQueue(KEYS[n], #KEYS == 1 and state)
-  local id, keepsMinHold, successor = struct.unpack('sss', ARGV[n])
+for _, other in ipairs(others) do
+  local n, state, id, keepsMinHold, successor = unpack(other)
+  openQueue(KEYS[n], state)
   local request = findRequest(id)
   if keepsMinHold == 's' then recordSteal(id) end
   local keepsHold = false

@@ -10,6 +10,7 @@
 --            TTL in ms while pending
 --            'w' wait, 'd' wait and be dropped after a disconnection, 'n' do not wait or 's' steal
 --            client: the channel of the caller's process, a space and a description. It is last because it may contain NUL.
+--          The fields after the id are its terms. A request id alone has the terms of the previous request.
 -- then     in a Cluster, optionally the key and the expected text of the master's local marker; see recovery/master.ts
 -- Returns  for each request its token (held), 'p' .. the ms until the next check (pending), 'b' (busy) or, as in renew.lua, how
 --          an earlier copy has ended. 'p' and 'b' are followed by a space and the description of a holder, if known. Wake-ups for
@@ -19,10 +20,10 @@
 local call, KEYS, ARGV = redis.call, KEYS, ARGV
 local time = call('TIME')
 local now = time[1] * 1000000 + time[2]
-local answers, others, state
-local count, isClosed = #KEYS, false
+-- A call costs more than the work that it does, so one call reads all keys. MGET does not fail when a key is a hash.
+local strings, count, isClosed = call('MGET', unpack(KEYS)), #KEYS, false
 if HAS_MARKER then
-  isClosed = string.byte(call('MGET', KEYS[count])[1] or ' ') ~= 111 -- 'o'
+  isClosed = string.byte(strings[count] or ' ') ~= 111 -- 'o'
   count = count - 1
 elseif #ARGV > count + 1 then
   -- The marker has another slot, so it cannot be among the keys. If it has left this master, the client's checks remain.
@@ -30,31 +31,43 @@ elseif #ARGV > count + 1 then
   isClosed = not marker.err and marker[1] ~= ARGV[count + 2]
 end
 
--- Free names first, without the code of the queue: their whole state is one string. See queue/storage.lua.
--- Requests for one name stay in order.
+local stringCount = 0
 for n = 1, count do
-  local key, token = KEYS[n], nil
-  local id, ttl, expiry, minHold, limit, _, manner, at = struct.unpack('sssssss', ARGV[n])
-  -- MGET does not fail when the key is a hash.
-  state = call('MGET', key)[1] or call('EXISTS', key) == 1 and (call('HGET', key, 'queue') or '')
-  if not state then
-    token = now
-  elseif #state == 9 then
-    local kind, last = struct.unpack('<Bd', state)
-    if kind == 70 then token = now > last and now or last + 1 end
+  if strings[n] then stringCount = stringCount + 1 end
+end
+local hasOtherTypes = stringCount < count and call('EXISTS', unpack(KEYS, 1, count)) > stringCount
+
+-- Free names first, without the code of the queue: their whole state is one string. See queue/storage.lua.
+-- Only the first request for a name may use what was read above, which also keeps the requests for one name in order.
+local answers, isSeen, others = nil, {}, nil
+local ttl, expiry, minHold, limit, pendingTtl, manner, client, at
+for n = 1, count do
+  local key, id, state, token = KEYS[n], ARGV[n], nil, nil
+  if string.find(id, '\0', 1, true) then
+    id, ttl, expiry, minHold, limit, pendingTtl, manner, at = struct.unpack('sssssss', id)
+    ttl, minHold, limit, client = tonumber(ttl), tonumber(minHold), tonumber(limit), string.sub(ARGV[n], at)
+  end
+  if not isSeen[key] then
+    isSeen[key] = true
+    state = strings[n] or hasOtherTypes and (call('HGET', key, 'queue') or call('EXISTS', key) == 1 and '')
+    if not state then
+      token = now
+    elseif #state == 9 then
+      local kind, last = struct.unpack('<Bd', state)
+      if kind == 70 then token = now > last and now or last + 1 end
+    end
   end
   if isClosed and manner ~= 's' then
     token = 'q'
-  elseif token and manner ~= 's' and not (others and others[key]) then
+  elseif token and manner ~= 's' then
     if token >= 9007199254740991 then error('the token would not be exact any more') end
-    local held = struct.pack('<BdddddB', 72, token, now + ttl * 1000, now, minHold, limit, #id) .. id .. string.sub(ARGV[n], at)
+    local held = struct.pack('<BdddddB', 72, token, now + ttl * 1000, now, minHold, limit, #id) .. id .. client
     if IS_PROTECTED then call('SET', key, held) else call('SET', key, held, 'PX', expiry) end
     if INDEX then redis.pcall('ZADD', INDEX, string.format('%d', now / 1000 + expiry - REMEMBER_MS + 1), key) end
     if count == 1 then return token end
   else
     others = others or {}
-    others[#others + 1] = n
-    others[key] = true
+    others[#others + 1] = { n, state or false, id, client, ttl, pendingTtl, minHold, limit, manner }
   end
   answers = answers or {}
   answers[n] = token or false
@@ -103,12 +116,11 @@ local function addRequest(id, client, ttl, pendingTtl, minHold, limit, manner)
   return answer
 end
 
-for _, n in ipairs(others) do
-  local id, ttl, _, minHold, limit, pendingTtl, manner, at = struct.unpack('sssssss', ARGV[n])
-  local client = string.sub(ARGV[n], at)
-  openQueue(KEYS[n], count == 1 and state)
+for _, other in ipairs(others) do
+  local n, state, id, client, ttl, pendingTtl, minHold, limit, manner = unpack(other)
+  openQueue(KEYS[n], state)
   bringUpToDate()
-  answers[n] = addRequest(id, client, tonumber(ttl), tonumber(pendingTtl), tonumber(minHold), tonumber(limit), manner)
+  answers[n] = addRequest(id, client, ttl, tonumber(pendingTtl), minHold, limit, manner)
   if queue.hasStaleLimits or isWeighted(client) then grantWaiting() end
   saveAndWake()
 end
