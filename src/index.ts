@@ -74,7 +74,7 @@ export type {
   RunEvent,
   SingleFlightEvent,
 } from "./core/locks/channels.ts";
-export type { HeldName } from "./core/locks/codec.ts";
+export type { EnclosingLock, HeldName } from "./core/locks/codec.ts";
 export type { HeldLock } from "./core/locks/holds/held-lock.ts";
 export type { EvictOptions } from "./core/locks/lock-manager.ts";
 export type { Leader, ObserveOptions } from "./core/locks/recipes/leader.ts";

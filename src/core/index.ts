@@ -14,6 +14,7 @@ export type {
   InspectOptions,
   RequestSpec,
   Traits,
+  WithdrawOptions,
 } from "./contract/engine.ts";
 export type { Progress } from "./contract/progress.ts";
 export type { Finding } from "./diagnostics/finding.ts";

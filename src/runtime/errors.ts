@@ -22,6 +22,7 @@ export type LossReason =
   | "session"
   | "deleted"
   | "max-hold"
+  | "enclosing-lost"
   | "handed-over"
   | "closing"
   | "closed";
@@ -171,6 +172,7 @@ const LOSS_TEXT: Record<LossReason, string> = {
   session: "the session with the server ended",
   deleted: "the lock file was deleted or replaced, or became inaccessible",
   "max-hold": "it was held for maxHoldMs",
+  "enclosing-lost": "the lock in whose callback it was requested was lost",
   "handed-over": "its holder called handOver()",
   closing: "its lock manager is closing, and the time to finish (finishMs) is running out",
   closed: "its lock manager was closed",

@@ -1,5 +1,5 @@
 /** The protocol between the main thread and the lock thread. */
-import type { Client, InspectOptions, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { Client, InspectOptions, Queue, RequestSpec, Traits, WithdrawOptions } from "../core/contract/engine.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import type { LossReason } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
@@ -46,7 +46,7 @@ export interface Operations {
   /** Withdraws a request, or discards its grant. */
   abort(request: number): Promise<void>;
   /** Withdraws all pending ones, as `Engine.withdraw` does. */
-  withdraw(why: string): Promise<void>;
+  withdraw(why: string, options: WithdrawOptions | undefined): Promise<void>;
   renew(request: number, ttlMs: number | undefined): Promise<void>;
   handOver(request: number, ttlMs: number): Promise<void>;
   leave(request: number, how: "release" | "discard"): Promise<void>;

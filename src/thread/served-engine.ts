@@ -1,7 +1,15 @@
 /** The engine in the lock thread, as the main thread uses it. */
 import { Alarms } from "../runtime/alarms.ts";
 import { intactMs } from "../core/contract/durability.ts";
-import type { Client, Engine, Grant, InspectOptions, Queue, RequestSpec } from "../core/contract/engine.ts";
+import type {
+  Client,
+  Engine,
+  Grant,
+  InspectOptions,
+  Queue,
+  RequestSpec,
+  WithdrawOptions,
+} from "../core/contract/engine.ts";
 import { inspectMany } from "../core/contract/inspect-many.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
@@ -111,8 +119,8 @@ export class ServedEngine implements Operations {
     else await this.leave(request, "discard"); // granted while the call was on its way
   }
 
-  async withdraw(why: string): Promise<void> {
-    this.#open.engine.withdraw(new ClosedError(why));
+  async withdraw(why: string, options: WithdrawOptions | undefined): Promise<void> {
+    this.#open.engine.withdraw(new ClosedError(why), options);
   }
 
   async renew(request: number, ttlMs: number | undefined): Promise<void> {
@@ -207,8 +215,8 @@ export class ServedEngine implements Operations {
   }
 
   async close(): Promise<void> {
-    // The main thread has released what it knew of. It closes before it has heard of the others.
-    for (const grant of this.#grants.values()) void grant.leave("discard");
+    // The main thread never hears of a grant that it has not taken yet. One that it has kept has a running callback.
+    for (const grant of this.#grants.values()) if (grant.shared.withdraw()) void grant.leave("discard");
     await this.#opened?.engine.close();
     this.#opened?.alarms.clear();
   }

@@ -3,7 +3,15 @@ import type { AcceptedRisks } from "../config/accept.ts";
 import { unlessAborted } from "../runtime/abort.ts";
 import { warn } from "../runtime/warning.ts";
 import { instant, systemClock, type Clock, type Timer } from "../runtime/clock.ts";
-import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type {
+  Engine,
+  Grant,
+  InspectOptions,
+  Queue,
+  RequestSpec,
+  Traits,
+  WithdrawOptions,
+} from "../core/contract/engine.ts";
 import type { Progress } from "../core/contract/progress.ts";
 import { ClosedError, EngineUnavailableError, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
@@ -145,9 +153,9 @@ export class ThreadedEngine implements Engine {
     return await (await this.#running()).call("evict", name, token, graceMs);
   }
 
-  withdraw(reason: ClosedError): void {
+  withdraw(reason: ClosedError, options?: WithdrawOptions): void {
     this.#withdrawing.abort(reason);
-    this.#thread?.then((thread) => thread.call("withdraw", reason.message)).catch(() => {});
+    this.#thread?.then((thread) => thread.call("withdraw", reason.message, options)).catch(() => {});
   }
 
   close(): Promise<void> {

@@ -85,7 +85,7 @@ for (const engine of ENGINES) {
       });
     }
 
-    test("a run that ignores a shutdown records its end before its lock is released", async () => {
+    test("a run that ignores a shutdown records its end, and keeps its lock", async () => {
       for (const finishMs of [0, 50]) {
         const name = `stopped ${finishMs}`;
         const [started, ended] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
@@ -96,7 +96,8 @@ for (const engine of ENGINES) {
         });
         await started.promise;
         await host.close({ finishMs });
-        const { lastRun } = await hosts[0].request(name, () => describeJob(hosts[0], name));
+        const { lastRun } = await describeJob(hosts[0], name);
+        assert.equal(await hosts[0].tryAcquire(name), null);
         ended.resolve();
         await assert.rejects(call, { code: "LOCK_LOST" });
         assert.deepEqual([lastRun.outcome, typeof lastRun.durationMs], ["unknown", "number"]);

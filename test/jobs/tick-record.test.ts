@@ -180,6 +180,8 @@ test("a run restores its claim after a flush, however it ends", async () => {
       .catch(() => {});
     await world.advance(MINUTE);
     await world.finish(first.close({ finishMs: 0 }));
+    // The lease of a callback that is still running has to expire.
+    await world.advance(MINUTE);
     assert.equal((await second.oncePer("job", options, assert.fail)).status, status, ending);
   }
 });

@@ -1,8 +1,15 @@
-/** A client's label is stored in `Client.host`, which is `HOST` or `HOST<tab>LABEL`. This is a stored format. */
+/**
+ * What a request adds to its client. These are stored formats.
+ *
+ * - `Client.host` is `HOST` or `HOST<tab>LABEL`.
+ * - `Client.clientId` is `ID` or, for a nested request, `ID in TOKEN NAME` with the enclosing lock. A `~` after the token
+ *   means that the name is truncated.
+ */
 import type { LockHolder } from "../../runtime/errors.ts";
 import type { Client } from "./engine.ts";
 
 const SEPARATOR = "\t";
+const NESTED_ID = /^(\S+) in (\d{1,19})(~?) (.*)$/s;
 
 /** A holder or waiter, as reported by `query()` and `leader()`. */
 export interface LabelledClient extends LockHolder {
@@ -17,7 +24,26 @@ export function withLabel(client: Client, label: string | undefined): Client {
   return { ...client, host: host + SEPARATOR + label };
 }
 
-export function labelled({ clientId, host: text, pid }: Client): LabelledClient {
+/** The lock in whose callback a request was made. */
+export interface EnclosingLock {
+  readonly name: string;
+  /** The fencing token with which the same lock manager held it. */
+  readonly token: bigint;
+  /** Present if `name` is only the beginning of a name that was too long to store. */
+  readonly isTruncated?: true;
+}
+
+export function nestedId(clientId: string, { name, token, isTruncated }: EnclosingLock): string {
+  return `${clientId} in ${token}${isTruncated ? "~" : ""} ${name}`;
+}
+
+export function enclosingOf({ clientId }: Client): EnclosingLock | undefined {
+  const [, , token, truncated, name = ""] = NESTED_ID.exec(clientId) ?? [];
+  return token === undefined ? undefined : { name, token: BigInt(token), ...(truncated && { isTruncated: true }) };
+}
+
+export function labelled({ clientId: storedId, host: text, pid }: Client): LabelledClient {
+  const clientId = NESTED_ID.exec(storedId)?.[1] ?? storedId;
   const [host = "", ...label] = text.split(SEPARATOR);
   return { clientId, host, pid, label: label.length === 0 ? `${host}:${pid}` : label.join(SEPARATOR) };
 }

@@ -174,6 +174,11 @@ export interface OpenOptions {
   readonly onStartup?: ((startup: Promise<unknown>) => void) | undefined;
 }
 
+export interface WithdrawOptions {
+  /** Set when the manager has closed while callbacks are running, for which it may keep the engine open. Default: false. */
+  readonly includesInner?: boolean | undefined;
+}
+
 export interface Engine {
   readonly traits: Traits;
   /** The lock manager uses the same clock. */
@@ -236,8 +241,8 @@ export interface Engine {
    * stays reserved for that long or until the evicted holder releases it.
    */
   evict(name: string, token: bigint, graceMs?: number): Promise<boolean>;
-  /** Rejects all pending requests except inner ones with `reason`. Held locks are unaffected. */
-  withdraw(reason: ClosedError): void;
+  /** Rejects pending requests with `reason`, by default all except inner ones. Held locks are unaffected. */
+  withdraw(reason: ClosedError, options?: WithdrawOptions): void;
   /**
    * Rejects pending requests with `ClosedError`, waits briefly for releases in flight, and disconnects. Does not
    * release held locks. Idempotent; also called on an engine that was never opened.

@@ -7,7 +7,16 @@ import { unlessAborted } from "../../runtime/abort.ts";
 import { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import { intactMsOf } from "../contract/durability.ts";
-import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
+import type {
+  Engine,
+  Grant,
+  InspectOptions,
+  OpenOptions,
+  Queue,
+  RequestSpec,
+  Traits,
+  WithdrawOptions,
+} from "../contract/engine.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { TransientMap } from "../../runtime/transient.ts";
 import { GateUpkeep } from "./gate-upkeep.ts";
@@ -184,8 +193,9 @@ export class LeaseEngine implements Engine {
     return this.#store.evict(name, token, graceMs);
   }
 
-  withdraw(reason: ClosedError): void {
-    for (const request of this.#undelivered()) if (request.spec.isInner !== true) request.abandon(reason);
+  withdraw(reason: ClosedError, { includesInner }: WithdrawOptions = {}): void {
+    for (const request of this.#undelivered())
+      if (includesInner || request.spec.isInner !== true) request.abandon(reason);
   }
 
   close(): Promise<void> {

@@ -8,18 +8,23 @@
  *   holds. POLICY is `r` if the request may be rejected to end a deadlock, and `w` otherwise.
  */
 import { parseJson } from "../../runtime/json.ts";
+import { nestedId } from "../contract/client-label.ts";
 import type { Client } from "../contract/engine.ts";
 import { MAX_VALUE_BYTES, nameProblem } from "../contract/name.ts";
 
-export { labelled, type LabelledClient, withLabel } from "../contract/client-label.ts";
+export { type EnclosingLock, enclosingOf, labelled, type LabelledClient, withLabel } from "../contract/client-label.ts";
 
 const BATCH_VALUE = /^(holdfast:set:[\w-]+:)(\[.*\])$/s;
 const WAIT_VALUE = /^holdfast:wait:([\w.-]+):([a-z]):(\[.*\])$/s;
 /**
- * Stores omit a holder from timeout errors if its client and value exceed 400 bytes. The rest is for the id, pid and
- * field names.
+ * Stores omit a holder from timeout errors if its client and value exceed 400 bytes. The rest is for the pid and field
+ * names.
  */
-const SHORT_HOST_AND_VALUE_BYTES = 300;
+const SHORT_CLIENT_AND_VALUE_BYTES = 330;
+/** Left for the token and for the id of a wait, when the name of an enclosing lock is stored. */
+const RESERVED_BYTES = 64;
+/** Even with the longest label, the client then fits into the 1 KiB that MySQL allows. */
+const MIN_ENCLOSING_BYTES = 64;
 
 export interface PackedSchedule {
   readonly length: number | "month";
@@ -62,8 +67,28 @@ export interface PackedWait {
 }
 
 /** The longest value, as JSON, with which a holder is still named in the timeout errors of other clients. */
-export function shortValueBytes({ host }: Client): number {
-  return SHORT_HOST_AND_VALUE_BYTES - jsonBytes(host);
+export function shortValueBytes({ clientId, host }: Client): number {
+  return SHORT_CLIENT_AND_VALUE_BYTES - jsonBytes(clientId) - jsonBytes(host);
+}
+
+/** Adds the enclosing lock to `client`. Its name is truncated if timeout errors could otherwise not name the holder. */
+export function withEnclosing(client: Client, { name, token }: HeldName): Client {
+  const maxBytes = Math.max(MIN_ENCLOSING_BYTES, shortValueBytes(client) - RESERVED_BYTES);
+  const enclosing =
+    jsonBytes(name) <= maxBytes
+      ? { name, token }
+      : ({ name: prefixOf(name, maxBytes), token, isTruncated: true } as const);
+  return { ...client, clientId: nestedId(client.clientId, enclosing) };
+}
+
+/** The whole characters at the start of `text` that fit into `maxBytes` as JSON. */
+function prefixOf(text: string, maxBytes: number): string {
+  let prefix = "";
+  for (const character of text) {
+    if (jsonBytes(prefix + character) > maxBytes) break;
+    prefix += character;
+  }
+  return prefix;
 }
 
 /**

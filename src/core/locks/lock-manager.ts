@@ -11,7 +11,7 @@ import { type Election, QueueElection } from "./recipes/election.ts";
 import { readHandedOver } from "./holds/hand-over.ts";
 import type { HeldLock } from "./holds/held-lock.ts";
 import { internals } from "./manager/internals.ts";
-import { acquireSet, inByteOrder, type LockSet } from "./recipes/lock-set.ts";
+import { acquireSet, FOR_CALLBACK, inByteOrder, type LockSet } from "./recipes/lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
 import { openEngine } from "./manager/open-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./recipes/named-lock.ts";
@@ -109,7 +109,9 @@ export class EngineLockManager {
 
   async acquireAll(names: readonly string[], options: AcquireOptions = {}): Promise<LockSet> {
     const ordered = inByteOrder(names);
-    return await acquireSet(this.#requests, ordered, this.#requests.check(ordered[0] ?? "", forWait(options)));
+    const given = forWait(options);
+    const resolved = this.#requests.check(ordered[0] ?? "", given);
+    return await acquireSet(this.#requests, ordered, resolved, FOR_CALLBACK in given);
   }
 
   mutex(name: string, options: MutexOptions = {}): Mutex {

@@ -8,7 +8,16 @@ import { detached } from "../../runtime/context.ts";
 import { ClosedError } from "../../runtime/errors.ts";
 import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import { intactMs } from "../contract/durability.ts";
-import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
+import type {
+  Engine,
+  Grant,
+  InspectOptions,
+  OpenOptions,
+  Queue,
+  RequestSpec,
+  Traits,
+  WithdrawOptions,
+} from "../contract/engine.ts";
 import type { Markers } from "../contract/markers.ts";
 
 /** A call that waits for the engine to open. */
@@ -134,10 +143,10 @@ export class ManagedEngine implements Engine {
     return this.#call(() => this.#engine.evict(name, token, graceMs));
   }
 
-  withdraw(reason: ClosedError): void {
-    this.#isShuttingDown = true;
+  withdraw(reason: ClosedError, options?: WithdrawOptions): void {
+    if (options?.includesInner !== true) this.#isShuttingDown = true;
     for (const call of this.#deferred) if (call.isWithdrawable) call.fail(reason);
-    if (this.#state === "open") this.#engine.withdraw(reason);
+    if (this.#state === "open") this.#engine.withdraw(reason, options);
   }
 
   async close(): Promise<void> {

@@ -139,7 +139,11 @@ export const IS_SCHEDULED: unique symbol = Symbol.for(`holdfast.isScheduled@${VE
 /** See `RequestSpec.skipsPause`. */
 export const SKIPS_PAUSE: unique symbol = Symbol.for(`holdfast.skipsPause@${VERSION}`);
 
+/** See `ResolvedRequest.isSharedLoad`. */
+export const IS_SHARED_LOAD: unique symbol = Symbol.for(`holdfast.isSharedLoad@${VERSION}`);
+
 export interface StepOptions extends RequestOptions {
+  readonly [IS_SHARED_LOAD]?: boolean;
   readonly [SKIPS_PAUSE]?: boolean;
   readonly [IS_SCHEDULED]?: boolean;
   readonly [CALL_WAIT_MS]?: number;
@@ -155,6 +159,8 @@ export interface ResolvedRequest extends Omit<RequestSpec, "wait" | "isInner" | 
   readonly ifAvailable: boolean;
   readonly isElection: boolean;
   readonly isInSet?: boolean;
+  /** A step of `singleFlight`. Other callers share it, so it survives the loss of its owner's locks. */
+  readonly isSharedLoad?: boolean | undefined;
   readonly onDeadlock: DeadlockOptions["onDeadlock"];
   /** Shared by all steps of the call. */
   readonly progress: CallProgress;
@@ -222,6 +228,7 @@ export function checkRequest(
   return {
     name, mode, limit, weight: undefined, ttlMs, minHoldMs, maxHoldMs, graceMs, steal, client: withLabel(client, label),
     value: undefined, signal, ifAvailable, isElection: false, onDeadlock, progress, limits, skipsPause: given[SKIPS_PAUSE],
+    isSharedLoad: given[IS_SHARED_LOAD],
   };
 }
 

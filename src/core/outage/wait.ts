@@ -144,7 +144,8 @@ export function timeoutError(call: Call, isOwn: boolean = true): LockTimeoutErro
   const holder = progress.holder && labelled(progress.holder);
   if (progress.state !== "answered")
     return new LockTimeoutError(name, waitMs, holder, progress.failure?.message ?? NOT_ANSWERED);
-  const reason = holder?.clientId === client.clientId ? `held by this process, ${describeHolder(holder)}` : undefined;
+  const reason =
+    holder?.clientId === labelled(client).clientId ? `held by this process, ${describeHolder(holder)}` : undefined;
   return new LockTimeoutError(name, waitMs, holder, reason, isOwn ? progress.cycle : undefined);
 }
 

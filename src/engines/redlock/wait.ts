@@ -4,6 +4,7 @@
  */
 import type { Alarm } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
+import { labelled } from "../../core/contract/client-label.ts";
 import type { Client } from "../../core/contract/engine.ts";
 import { waitAfterReplyMs } from "../../core/contract/lease.ts";
 import type { Progress } from "../../core/contract/progress.ts";
@@ -77,7 +78,8 @@ export class LocalQueue {
   constructor(parts: LocalQueueParts, name: string, client: Client) {
     this.#parts = parts;
     this.name = name;
-    this.#client = client;
+    // The announcement covers all waiters of this client, so it names no enclosing lock.
+    this.#client = { ...client, clientId: labelled(client).clientId };
   }
 
   get requests(): readonly LocalRequest[] {

@@ -7,7 +7,15 @@ import type { AcceptedRisks } from "../../config/accept.ts";
 import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
+import type {
+  Engine,
+  Grant,
+  InspectOptions,
+  Queue,
+  RequestSpec,
+  Traits,
+  WithdrawOptions,
+} from "../../core/contract/engine.ts";
 import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
@@ -114,9 +122,9 @@ export class ZooKeeperEngine implements Engine {
     });
   }
 
-  withdraw(reason: ClosedError): void {
+  withdraw(reason: ClosedError, { includesInner }: WithdrawOptions = {}): void {
     this.#withdrawing.abort(reason);
-    for (const request of this.#requests) if (!request.isInner) request.withdraw(reason);
+    for (const request of this.#requests) if (includesInner || !request.isInner) request.withdraw(reason);
   }
 
   close(): Promise<void> {

@@ -1,7 +1,7 @@
 /** Runs a callback under several locks, with the semantics of `locks.request`. */
 import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
 import type { LockManager } from "../../lock-manager.ts";
-import { HeldLockSet, type LockSet } from "../../core/locks/recipes/lock-set.ts";
+import { FOR_CALLBACK, HeldLockSet, type LockSet } from "../../core/locks/recipes/lock-set.ts";
 import type { AcquireOptions } from "../../core/locks/options.ts";
 import { isCausedBy } from "../../runtime/abort.ts";
 import { systemClock } from "../../runtime/clock.ts";
@@ -19,7 +19,8 @@ export async function requestAll<T>(
   run: (set: LockSet) => Promise<T>,
 ): Promise<T> {
   if (typeof locks.acquireAll !== "function") return await requestEach(locks, names, options, run, []);
-  const set: Scoped = await locks.acquireAll(names, options);
+  const forCallback = { ...options, [FOR_CALLBACK]: true };
+  const set: Scoped = await locks.acquireAll(names, forCallback);
   try {
     return await (set[RUN_INSIDE]?.(() => run(set)) ?? run(set));
   } catch (error) {

@@ -1,7 +1,7 @@
 /** The request for a lock that protects a change to the records of jobs, rather than a run. */
 import { JOB_RECORD_PREFIX } from "../../core/contract/markers.ts";
+import type { CallbackRequest } from "../../core/locks/holds/enclosure.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
-import type { ResolvedRequest } from "../../core/locks/options.ts";
 
 const COMMAND_LOCK = `${JOB_RECORD_PREFIX}commands`;
 /** Outlasts the default lease of a command that has crashed. */
@@ -18,8 +18,9 @@ export async function underCommandLock<T>(
 }
 
 /** The application cannot pass `ttlMs` for this lock, so the default is shortened to what the engine accepts. */
-export function bookkeepingRequest(requests: Requests, name: string, waitMs: number): ResolvedRequest {
-  const request = requests.check(name, { waitMs, minHoldMs: 0 });
+export function bookkeepingRequest(requests: Requests, name: string, waitMs: number): CallbackRequest {
+  // A change to the records is completed even if the caller loses a lock meanwhile.
+  const request = { ...requests.check(name, { waitMs, minHoldMs: 0 }), requires: [] };
   const { maxTtlMs = Infinity } = requests.engine;
   // The default grace period may not fit into the shorter lease.
   return request.ttlMs <= maxTtlMs ? request : { ...request, ttlMs: maxTtlMs, graceMs: 0 };

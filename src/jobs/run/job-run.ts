@@ -6,7 +6,7 @@ import type { Client } from "../../core/contract/engine.ts";
 import { isStoreFailure } from "../../core/contract/wait-policy.ts";
 import { labelled } from "../../core/locks/codec.ts";
 import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
-import { closedInstead } from "../../core/locks/holds/hold.ts";
+import { closedInstead, type Hold } from "../../core/locks/holds/hold.ts";
 import type { ResolvedRequest } from "../../core/locks/options.ts";
 import { withLimits } from "../../core/outage/wait-limits.ts";
 import { retry, type RetryPolicy } from "../../core/outage/retry.ts";
@@ -31,6 +31,8 @@ export class JobRun<T> {
   /** How often the lock has been refused since the last outage. */
   #refusals = 0;
   #hasRead = false;
+  /** The locks around the call. The loss of one stops the run, even before it has requested its own lock. */
+  readonly #requires: readonly Hold[];
   /** The error of a claim that may have taken effect. */
   #claimError: unknown;
 
@@ -41,6 +43,7 @@ export class JobRun<T> {
     this.#call = { selection, resolved, attempt, state: new RunState(), mayWait };
     this.#untilMs = clock.monotonicMs() + (waitMs > 0 ? waitMs : storeWaitMs);
     this.#waitMs = waitMs;
+    this.#requires = selection.requests.nesting.requiredHolds();
   }
 
   /** How long the callback ran. */
@@ -105,7 +108,7 @@ export class JobRun<T> {
     const requestedAtMs = requests.clock.wallMs();
     let result: Promise<JobResult<Awaited<T>>> | undefined;
     try {
-      const request = { ...withLimits(resolved, { waitMs }), value: occurrence.id };
+      const request = { ...withLimits(resolved, { waitMs }), value: occurrence.id, requires: this.#requires };
       return await requests.scoped(
         request,
         (lock) => (result = runUnderLock(this.#call, lock as HeldLock, requestedAtMs)),

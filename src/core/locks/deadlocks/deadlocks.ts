@@ -178,7 +178,7 @@ export class DeadlockDetector {
     const queues = await this.#follow(waits.flatMap(({ holds }) => holds.map(({ name }) => name)));
     const edges = edgesOf(queues);
     let graph = new WaitGraph(edges);
-    const keys = new Map(waits.map((wait) => [wait, waiterKey(wait.id, wait.resolved.client.clientId)]));
+    const keys = new Map(waits.map((wait) => [wait, waiterKey(wait.id, wait.resolved.client)]));
     const isSuspected = [...keys.values()].some((key) => graph.cycleOf(key) !== undefined);
     // The queues were read at different times, so their edges may never have existed together.
     if (isSuspected) graph = new WaitGraph(commonEdges(edges, edgesOf(await this.#follow([...queues.keys()]))));

@@ -4,7 +4,7 @@
  */
 import type { DeadlockMember } from "../../../runtime/errors.ts";
 import { serializable } from "../../../runtime/json.ts";
-import type { Queue, QueueEntry } from "../../contract/engine.ts";
+import type { Client, Queue, QueueEntry } from "../../contract/engine.ts";
 import { type HeldName, labelled, unpackWait } from "../codec.ts";
 
 /** A pending request that was made while holding other locks. */
@@ -22,8 +22,8 @@ export interface Edge {
   readonly member: DeadlockMember;
 }
 
-export function waiterKey(waitId: string, clientId: string): string {
-  return `${waitId} ${clientId}`;
+export function waiterKey(waitId: string, client: Client): string {
+  return `${waitId} ${labelled(client).clientId}`;
 }
 
 /** Pairs each entry with what it has published. A supplementary request is merged into the entry that it belongs to. */
@@ -36,7 +36,7 @@ export function withWaiters(queue: Queue): [entry: QueueEntry, waiter: NestedWai
       entries.push([entry, undefined]);
       continue;
     }
-    const key = waiterKey(wait.id, entry.client.clientId);
+    const key = waiterKey(wait.id, entry.client);
     const waiter = waiters.get(key) ?? { key, mayReject: wait.mayReject, holds: [] };
     if (!waiters.has(key)) entries.push([entry, waiter]);
     waiters.set(key, waiter);

@@ -15,6 +15,7 @@ const CLOCK_CHECK_MS = 1_000;
 
 /** The part of `Hold` that its manager needs. */
 export interface KeptHold {
+  readonly name: string;
   readonly graceMs: number;
   readonly isElection: boolean;
   /** Monotonic. */
@@ -24,7 +25,7 @@ export interface KeptHold {
   checkClocks(): void;
   giveNotice(): void;
   announceEnd(reason: LossReason): void;
-  end(reason: LossReason): Promise<void>;
+  close(reason: LossReason): void;
 }
 
 export class HoldKeeper {

@@ -30,14 +30,16 @@ const DEFAULT_TRANSFER_MS = 3_600_000;
  * - `held`: renewed.
  * - `expiring`: the loss is final and the signal has aborted, but the lease may still run. This is the period of
  *   `graceMs`.
+ * - `abandoned`: no longer held or renewed, but not released either, because its callback is still running.
  * - `lost`: another client may hold the lock.
  * - `released`: the release or the transfer has been sent.
  */
-type State = "held" | "expiring" | "lost" | "released";
+type State = "held" | "expiring" | "abandoned" | "lost" | "released";
 
 const TRANSITIONS: Readonly<Record<State, readonly State[]>> = {
   held: ["expiring", "released"],
-  expiring: ["lost", "released"],
+  expiring: ["abandoned", "lost", "released"],
+  abandoned: ["lost", "released"],
   lost: ["released"],
   released: [],
 };
@@ -49,6 +51,8 @@ export class Hold {
   readonly token: bigint;
   readonly graceMs: number;
   readonly isElection: boolean;
+  /** A term or a shared load, which serves more than the callback that started it. */
+  readonly isIndependent: boolean;
   readonly grantedAtMs: number;
   hasCallback = false;
   readonly #keeper: HoldKeeper;
@@ -75,6 +79,7 @@ export class Hold {
   #alarm: Alarm | undefined;
   #controller: AbortController | undefined;
   #event: HoldEvent | undefined;
+  #lossListeners: Set<(loss: LockLostError) => void> | undefined;
 
   constructor(keeper: HoldKeeper, lifecycle: Lifecycle, grant: Grant, resolved: ResolvedRequest) {
     this.name = resolved.name;
@@ -82,6 +87,7 @@ export class Hold {
     this.token = grant.token;
     this.graceMs = resolved.graceMs;
     this.isElection = resolved.isElection;
+    this.isIndependent = resolved.isElection || resolved.isSharedLoad === true;
     this.grantedAtMs = keeper.clock.monotonicMs();
     this.#keeper = keeper;
     this.#lifecycle = lifecycle;
@@ -139,7 +145,7 @@ export class Hold {
 
   /** Reads the clocks, so it is right even when a blocked event loop has run no timer yet. */
   isHeld(): boolean {
-    if (this.#hasEnded()) return false;
+    if (!this.#isUsable()) return false;
     const now = instant(this.#keeper.clock);
     const lease = this.lease();
     if (isUncertain(lease, now)) {
@@ -153,7 +159,7 @@ export class Hold {
   }
 
   remainingMs(): number {
-    if (this.#hasEnded()) return 0;
+    if (!this.#isUsable()) return 0;
     const now = instant(this.#keeper.clock);
     return Math.max(0, Math.min(remainingMs(this.lease(), now), this.#endsAtMs - now.monoMs));
   }
@@ -242,15 +248,30 @@ export class Hold {
     return this.#contact.beginRelease(this.lease(), this.#releaseWaitMs, this.released);
   }
 
-  /** The first half of `end`: aborts the signal, and stops renewing. */
+  /** The first half of `close`: aborts the signal, and stops renewing. */
   announceEnd(reason: LossReason): void {
     this.#announceLoss(reason);
   }
 
-  /** Aborts the signal, and then releases the lock. */
-  async end(reason: LossReason): Promise<void> {
+  /** Ends the hold for a running callback. The name stays reserved until `release` or the end of the current lease. */
+  abandon(loss: LockLostError): void {
+    const isNew = this.#enter("expiring");
+    this.#enter("abandoned");
+    if (isNew) this.#report(loss);
+  }
+
+  /** Calls `listener` at the loss, or now if that is past. Returns the function that removes it. */
+  onLoss(listener: (loss: LockLostError) => void): () => void {
+    if (this.#loss !== undefined) listener(this.#loss);
+    const listeners = (this.#lossListeners ??= new Set()).add(listener);
+    return () => void listeners.delete(listener);
+  }
+
+  /** Aborts the signal, and releases the lock unless its callback is still running. */
+  close(reason: LossReason): void {
     this.#announceLoss(reason);
-    await this.release();
+    if (this.hasCallback) this.#enter("abandoned");
+    else void this.release();
   }
 
   /** Ends this hold and reserves the lock for `ttlMs`. Returns the text for `takeOver`. */
@@ -308,13 +329,19 @@ export class Hold {
   #announceLoss(reason: LossReason, detail?: string, isGone = false): void {
     const isNew = this.#enter("expiring");
     if (isGone) this.#enter("lost");
-    if (!isNew) return;
-    const loss = (this.#loss = this.#lossFor(reason, detail));
+    if (isNew) this.#report(this.#lossFor(reason, detail));
+  }
+
+  #report(loss: LockLostError): void {
+    this.#loss = loss;
     // A loss is final, even if a session, a thread or a late reply extends the lease afterwards.
     this.#endsAtMs = Math.min(this.#endsAtMs, deadlineMs(this.lease()));
     this.#grant.stopRenewingAt?.(0);
     this.#publishLoss(loss);
-    detached(() => this.#controller?.abort(loss));
+    detached(() => {
+      this.#controller?.abort(loss);
+      for (const listener of this.#lossListeners ?? []) listener(loss);
+    });
   }
 
   /** To `lost`. */
@@ -342,6 +369,10 @@ export class Hold {
 
   #hasEnded(): boolean {
     return this.#state === "lost" || this.#state === "released";
+  }
+
+  #isUsable(): boolean {
+    return this.#state === "held" || this.#state === "expiring";
   }
 
   #assertRenewable(): void {
@@ -394,8 +425,10 @@ export class Hold {
     const nowMs = this.#keeper.clock.monotonicMs();
     const lease = this.lease();
     if (this.#hasEnded()) return;
-    if (nowMs >= this.#endsAtMs && this.#loss?.reason !== "expired") void this.end("max-hold");
-    else if (nowMs >= Math.min(deadlineMs(lease), this.#endsAtMs)) {
+    if (nowMs >= this.#endsAtMs && this.#loss?.reason !== "expired") {
+      this.#announceLoss("max-hold");
+      void this.release();
+    } else if (nowMs >= Math.min(deadlineMs(lease), this.#endsAtMs)) {
       this.#lose("expired");
       // The server may become reachable again before the lease expires there.
       void this.#releaseGrant();
@@ -408,6 +441,7 @@ export class Hold {
   #renewNow(): void {
     if (this.#state !== "held" || !this.#renewal.mayStart) return;
     void this.#renewal.attempt().then(() => {
+      this.#contact.renewalEnded(this.#renewal.error);
       // After a suspend only the wall clock shows that the lease has expired, and the alarm would come too late.
       const hasExpired = remainingMs(this.lease(), instant(this.#keeper.clock)) <= 0;
       if (hasExpired && this.#renewal.error !== undefined) this.#announceLoss("expired");

@@ -12,6 +12,8 @@ const DEFAULT_FINISH_MS = 7_000;
 const DEFAULT_CLOSE_MS = 9_500;
 /** How long `close` waits for the work passed to `finishBeforeClose`. */
 const LAST_WORK_MS = 2_000;
+/** How long `close` waits for the releases on an engine that stays connected. */
+const RELEASES_MS = 2_000;
 
 /** The callbacks that run under the manager's locks; see `LockScopes`. */
 interface Callbacks {
@@ -35,6 +37,8 @@ export class Lifecycle {
   readonly #drains = new Set<Drain>();
   #drained: PromiseWithResolvers<void> | undefined;
   #closed: Promise<void> | undefined;
+  /** Set while the engine stays connected for callbacks that have outlasted `close`. */
+  #onLastHoldEnded: (() => void) | undefined;
   #hasDrained = false;
   #isGraceful = false;
   /** The work that can outlive its lock. Without `finishMs`, only a transfer is awaited. */
@@ -106,6 +110,7 @@ export class Lifecycle {
     this.#keeper.holds.delete(hold);
     for (const drain of this.#drains) drain.remove(hold);
     this.#endDrainsIfIdle();
+    if (this.#keeper.holds.size === 0) this.#onLastHoldEnded?.();
   }
 
   /** Makes a drain wait for work that can outlive its lock. The returned function ends that, and is idempotent. */
@@ -171,7 +176,7 @@ export class Lifecycle {
   }
 
   async #close(rules: DrainRules, isDefault: boolean): Promise<void> {
-    const { alarms, engine, holds } = this.#keeper;
+    const { holds } = this.#keeper;
     const mayWait = (): boolean => (isDefault ? rules.hasWork() || [...holds].some(rules.awaits) : rules.lengthMs > 0);
     const joined = isDefault ? this.#drained?.promise : undefined;
     const startMs = systemClock.monotonicMs();
@@ -189,19 +194,44 @@ export class Lifecycle {
     const reason = mayWait() ? "closing" : "closed";
     for (const hold of holds) hold.announceEnd(reason);
     if (this.#lastWork.size > 0) await this.#keeper.awaitAtMost(LAST_WORK_MS, this.#finishLastWork());
-    for (const hold of holds) void hold.end(reason);
+    for (const hold of holds) hold.close(reason);
     try {
-      // The engine waits for those releases. If it is overdue, it disconnects in the background.
-      await Promise.race([engine.close(), overdue.promise]);
+      // The engine waits for the releases. If it is overdue, it disconnects in the background.
+      await Promise.race([this.#closeEngine(), overdue.promise]);
       // Work that was still waiting for the store has failed now, and reports that before the process can exit.
       if (this.#lastWork.size > 0) await yieldToEventLoop();
     } finally {
       limit?.cancel();
       this.#endDrains();
-      alarms.clear();
       this.#callbacks.close();
       this.#onClosed();
     }
+  }
+
+  /**
+   * The remaining holds have running callbacks, and their leases are left to expire. Disconnecting would end a session,
+   * or the presence of a process on its machine, and free them at once. Such an engine closes after the last of them.
+   */
+  async #closeEngine(): Promise<void> {
+    const { alarms, engine, holds } = this.#keeper;
+    const disconnect = (): Promise<void> => engine.close().finally(() => alarms.clear());
+    if (holds.size > 0) {
+      engine.withdraw(new ClosedError(), { includesInner: true });
+      // A callback that stops at once, at its signal or at that rejection, still releases its lock.
+      await yieldToEventLoop();
+    }
+    const [remaining] = holds;
+    if (remaining === undefined || (engine.traits.lease !== "session" && engine.traits.scope !== "machine")) {
+      return await disconnect();
+    }
+    let disconnected: Promise<void> | undefined;
+    this.#onLastHoldEnded = () => void (disconnected ??= disconnect().catch(() => {}));
+    // These engines work in order, so this read is answered after the releases.
+    const read = engine.inspect(remaining.name, { holdersOnly: true }).catch(() => {});
+    await this.#keeper.awaitAtMost(
+      RELEASES_MS,
+      read.then(() => disconnected),
+    );
   }
 
   #announceClosing(reason: ClosedError): void {

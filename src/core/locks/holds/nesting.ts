@@ -124,6 +124,19 @@ export class LockScopes {
     return holds;
   }
 
+  /**
+   * The holds whose loss stops a callback that is requested now. One that is already lost is left out, so that a cleanup
+   * can still lock, and so are those around an independent hold.
+   */
+  requiredHolds(): Hold[] {
+    const holds: Hold[] = [];
+    for (const hold of this.enclosingHolds() ?? []) {
+      if (hold.loss === undefined) holds.push(hold);
+      if (hold.isIndependent) break;
+    }
+    return holds;
+  }
+
   get current(): LockScope | undefined {
     return this.#scopes.getStore();
   }

@@ -6,7 +6,7 @@ import { checkKnown } from "../../../config/known-options.ts";
 import { inspectMany, MAX_INSPECTED_NAMES } from "../../contract/inspect-many.ts";
 import { JOB_RECORD_PREFIX } from "../../contract/markers.ts";
 import type { LockMode } from "../../contract/queue.ts";
-import { type HeldName, labelled, type LabelledClient } from "../codec.ts";
+import { type EnclosingLock, enclosingOf, type HeldName, labelled, type LabelledClient } from "../codec.ts";
 import { checkName } from "../options.ts";
 import { withWaiters } from "../deadlocks/wait-graph.ts";
 
@@ -25,6 +25,8 @@ export interface LockInfo extends LabelledClient {
   readonly remainingMs: number | null;
   /** The holder is gone, but the name stays reserved for `remainingMs`. */
   readonly isReleased: boolean;
+  /** Present for a request that was made in the callback of another lock: the innermost one, which may have ended. */
+  readonly inside?: EnclosingLock;
   /**
    * Present for a nested request that is pending: the locks that its caller held when it made the request. May be
    * incomplete.
@@ -94,6 +96,7 @@ async function* nameBatches(engine: Engine, prefix: string, firstSize: number): 
 function info(name: string, entry: QueueEntry, holds: HeldName[] | undefined): LockInfo {
   const { mode, limit, token, sinceMs, remainingMs, isReleased = false } = entry;
   const weight = mode === "shared" && limit !== Infinity ? { weight: entry.weight ?? 1 } : {};
+  const inside = enclosingOf(entry.client);
   return serializable({
     name,
     mode,
@@ -104,6 +107,7 @@ function info(name: string, entry: QueueEntry, holds: HeldName[] | undefined): L
     remainingMs,
     isReleased,
     ...labelled(entry.client),
+    ...(inside && { inside: serializable(inside) }),
     ...(holds && { holding: holds.map(serializable) }),
   });
 }

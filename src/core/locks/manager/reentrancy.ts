@@ -29,7 +29,12 @@ export async function reenter<T>(
   if (limits.waitMs === 0 && scope.branches.busy) throw timeoutError(resolved);
   const hasToWait = scope.branches.busy;
   const untilMs = hasToWait ? requests.clock.monotonicMs() + limits.waitMs : Infinity;
-  const turn = requests.backlog.run(requestBytes(resolved), () => requests.turn(resolved, scope, untilMs));
+  const wait = (it: ResolvedRequest): Promise<() => void> => requests.turn(it, scope, untilMs);
+  // The loss of its own lock is reported below, once the earlier branches have ended.
+  const requires = hasToWait ? requests.nesting.requiredHolds().filter((other) => other !== hold) : [];
+  const turn = requests.backlog.run(requestBytes(resolved), () =>
+    requires.length === 0 ? wait(resolved) : requests.enclosed({ ...resolved, requires }, wait),
+  );
   // A wait with a timeout keeps the process alive, so that the caller receives its error. A wait without a timeout does
   // not: if the earlier branch never ended, the process could never exit.
   const end = await (untilMs === Infinity ? turn : requests.keeper.during(turn));

@@ -20,7 +20,8 @@ import { type AcquireEvent, acquiring, running, traced } from "../channels.ts";
 import { canDeadlock, DeadlockDetector } from "../deadlocks/deadlocks.ts";
 import { isDeliverable } from "../holds/freshness.ts";
 import { handleFor, type HeldLock } from "../holds/held-lock.ts";
-import { withLabel } from "../codec.ts";
+import { withEnclosing, withLabel } from "../codec.ts";
+import { type CallbackRequest, Enclosure } from "../holds/enclosure.ts";
 import { closedInstead, Hold } from "../holds/hold.ts";
 import { HoldKeeper } from "../holds/hold-keeper.ts";
 import { Lifecycle } from "../holds/lifecycle.ts";
@@ -60,6 +61,12 @@ const MAX_RESTARTS = 10;
 type Receiver<T> = (lock: HeldLock, hold: Hold) => T | Promise<T>;
 
 export const asHandle: Receiver<HeldLock> = (lock) => lock;
+
+/** Makes the request name the innermost of `enclosing` in the store, for listings. */
+export function withinFirst(resolved: CallbackRequest, enclosing: Iterable<Hold> = []): CallbackRequest {
+  const [nearest] = enclosing;
+  return nearest === undefined ? resolved : { ...resolved, client: withEnclosing(resolved.client, nearest) };
+}
 
 export class Requests {
   readonly engine: ManagedEngine;
@@ -109,17 +116,44 @@ export class Requests {
   /**
    * Runs `run` while the lock is held, or with null if it is busy and `ifAvailable` is set. Settles after the release.
    */
-  async scoped<T>(
+  scoped<T>(resolved: CallbackRequest, run: (lock: HeldLock | null) => T, reentrant = false): Promise<Awaited<T>> {
+    const enclosing = this.nesting.enclosingHolds();
+    if (enclosing === undefined && resolved.requires === undefined) return this.#scoped(resolved, run, reentrant);
+    return this.enclosed(withinFirst(resolved, enclosing), (nested, enclosure) =>
+      this.#scoped(nested, run, reentrant, enclosing, enclosure),
+    );
+  }
+
+  /** Runs `work` with a request whose signal also aborts when a lock that it requires is lost. */
+  async enclosed<T>(
+    resolved: CallbackRequest,
+    work: (resolved: ResolvedRequest, enclosure: Enclosure) => Promise<T>,
+  ): Promise<T> {
+    const { name, steal, isSharedLoad, requires = isSharedLoad ? [] : this.nesting.requiredHolds() } = resolved;
+    // A request that steals an enclosing lock causes that loss itself.
+    const enclosure = new Enclosure(name, steal ? requires.filter((hold) => hold.name !== name) : requires);
+    try {
+      return await work({ ...resolved, signal: enclosure.waitSignal(resolved.signal, this.#signals) }, enclosure);
+    } finally {
+      enclosure.end();
+    }
+  }
+
+  async #scoped<T>(
     resolved: ResolvedRequest,
     run: (lock: HeldLock | null) => T,
-    reentrant = false,
+    reentrant: boolean,
+    enclosing?: Set<Hold>,
+    enclosure?: Enclosure,
   ): Promise<Awaited<T>> {
     const untilMs = this.#waitEnd(resolved.limits);
-    const enclosing = this.nesting.enclosingHolds();
     const hold = await (enclosing ? this.holdNested(resolved, untilMs, enclosing) : this.hold(resolved));
     if (hold === null) return await run(this.#busy(resolved));
     try {
-      return await this.#deliver(hold, resolved, untilMs, (lock) => this.runInside(hold, lock, reentrant, run));
+      return await this.#deliver(hold, resolved, untilMs, (lock) => {
+        enclosure?.admit([hold]);
+        return this.runInside(hold, lock, reentrant, run);
+      });
     } finally {
       if (hold.isDelivered) await hold.release();
     }
@@ -132,7 +166,10 @@ export class Requests {
   acquire<T>(resolved: ResolvedRequest, receive: Receiver<T>): Promise<T | null> {
     const untilMs = this.#waitEnd(resolved.limits);
     const enclosing = this.nesting.enclosingHolds();
-    return (enclosing ? this.holdNested(resolved, untilMs, enclosing) : this.hold(resolved)).then((hold) =>
+    const holding = enclosing
+      ? this.holdNested(withinFirst(resolved, enclosing), untilMs, enclosing)
+      : this.hold(resolved);
+    return holding.then((hold) =>
       hold === null ? this.#busy(resolved) : this.#deliver(hold, resolved, untilMs, receive),
     );
   }

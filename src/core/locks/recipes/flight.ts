@@ -6,7 +6,14 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { ClosedError, LockTimeoutError } from "../../../runtime/errors.ts";
 import type { HeldLock } from "../holds/held-lock.ts";
 import { disableStorage } from "../holds/nesting.ts";
-import { CALL_WAIT_MS, type LeaseOptions, type RequestOptions, SKIPS_PAUSE, type StepOptions } from "../options.ts";
+import {
+  CALL_WAIT_MS,
+  IS_SHARED_LOAD,
+  type LeaseOptions,
+  type RequestOptions,
+  SKIPS_PAUSE,
+  type StepOptions,
+} from "../options.ts";
 import { type Observed, OBSERVER, type ObservedRequest } from "../manager/requests.ts";
 import { type LockRequester, waiterMode } from "./wait-until-free.ts";
 
@@ -148,6 +155,7 @@ export class Flight {
   #stepOptions(): StepOptions & Observed {
     return {
       [SKIPS_PAUSE]: true,
+      [IS_SHARED_LOAD]: true,
       [CALL_WAIT_MS]: this.owner.waitMs,
       [OBSERVER]: (request) => (this.request = request),
     };

@@ -5,7 +5,7 @@ import { SET_BYTES } from "../manager/backlog.ts";
 import { handleFor, type HeldLock } from "../holds/held-lock.ts";
 import type { Hold } from "../holds/hold.ts";
 import { checkName, type RenewOptions, type ResolvedRequest } from "../options.ts";
-import type { Requests } from "../manager/requests.ts";
+import { type Requests, withinFirst } from "../manager/requests.ts";
 import { SetAcquisition } from "./set-acquisition.ts";
 
 /** Locks that are held together. The set is lost as soon as one of them is. */
@@ -34,6 +34,9 @@ export interface LockSet extends AsyncDisposable {
 
 /** Used by `holdfast/redlock` and `fencedTransaction`; not part of the public API. */
 const RUN_INSIDE = Symbol.for("holdfast.runInside");
+
+/** The key of an option of `acquireAll` that declares that a callback will run under the set. */
+export const FOR_CALLBACK: unique symbol = Symbol.for("holdfast.forCallback");
 
 export class HeldLockSet implements LockSet {
   readonly names: readonly string[];
@@ -106,13 +109,19 @@ export function inByteOrder(names: readonly string[]): string[] {
   return keyed.sort((left, right) => Buffer.compare(left.bytes, right.bytes)).map(({ name }) => name);
 }
 
-/** Acquires all of `names`, which are sorted, or none. */
+/** Acquires all of `names`, which are sorted, or none. With `isForCallback`, the loss of an enclosing lock ends the wait. */
 export async function acquireSet(
   requests: Requests,
   names: readonly string[],
-  resolved: ResolvedRequest,
+  given: ResolvedRequest,
+  isForCallback: boolean,
 ): Promise<LockSet> {
-  const holds = await requests.backlog.run(SET_BYTES, () => new SetAcquisition(requests, names, resolved).run());
+  const requires = requests.nesting.requiredHolds();
+  const resolved = { ...withinFirst(given, requests.nesting.enclosingHolds()), requires };
+  const acquire = (it: ResolvedRequest): Promise<readonly Hold[]> => new SetAcquisition(requests, names, it).run();
+  const holds = await requests.backlog.run(SET_BYTES, () =>
+    isForCallback ? requests.enclosed(resolved, acquire) : acquire(resolved),
+  );
   const locks = holds.map((hold) => handleFor(hold));
   // Each lock has a scope, so that deadlock detection and a shutdown know all that the callback holds.
   const runInside = (run: () => unknown, at = 0): Promise<unknown> => {
@@ -121,5 +130,10 @@ export async function acquireSet(
     const endWork = requests.lifecycle.beginWork();
     return requests.nesting.inside(holds[at] as Hold, locks[at] as HeldLock, false, endWork, inner);
   };
-  return Object.defineProperty(new HeldLockSet(resolved.mode, locks), RUN_INSIDE, { value: runInside });
+  const runEnclosed = (run: () => unknown): Promise<unknown> =>
+    requests.enclosed(resolved, (_, enclosure) => {
+      enclosure.admit(holds);
+      return runInside(run);
+    });
+  return Object.defineProperty(new HeldLockSet(resolved.mode, locks), RUN_INSIDE, { value: runEnclosed });
 }
