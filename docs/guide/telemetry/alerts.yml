@@ -13,6 +13,13 @@ groups:
           summary: "{{ $labels.instance }} lost a lock while holding it"
           description: "holdfast_lock_loss_reason on the hold duration gives the cause. `expired` means a blocked event loop or an unresponsive store."
 
+      # Exclude locks that are meant to be held for long by their holdfast_lock_name, which the option lockNames exports.
+      - alert: LockHeldTooLong
+        expr: '{__name__=~"holdfast_lock_hold_oldest(_seconds)?"} > 900'
+        annotations:
+          summary: '{{ $labels.instance }} has held {{ or $labels.holdfast_lock_name "a lock" }} for {{ $value | humanizeDuration }}'
+          description: "`holdfast ls` lists the holders, `holdfast show NAME` what one holds in turn, and `holdfast evict NAME TOKEN` stops it."
+
       - alert: LockDeadlock
         expr: >-
           increase(holdfast_lock_deadlocks_total{holdfast_deadlock_outcome="warned"}[15m]) > 0

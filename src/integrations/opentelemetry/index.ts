@@ -9,6 +9,7 @@ import {
   type Attributes,
   type Context,
   context,
+  diag,
   type MeterProvider,
   metrics,
   type Span,
@@ -24,6 +25,7 @@ import { LockTimeoutError } from "../../runtime/errors.ts";
 import { VERSION } from "../../runtime/version.ts";
 import type { TransactionEvent } from "../../fence/index.ts";
 import type { AcquireEvent, DeadlockEvent, HoldEvent, JobEvent, RunEvent, SingleFlightEvent } from "../../index.ts";
+import { HoldAges } from "./hold-ages.ts";
 import { createInstruments, type Instruments } from "./instruments.ts";
 import { JobDeadlines } from "./job-deadlines.ts";
 
@@ -31,10 +33,10 @@ export interface HoldfastInstrumentationConfig {
   /** Default: true. */
   enabled?: boolean;
   /**
-   * Adds the lock name to metrics and spans. Each name becomes a time series, so use it only with few names. Default:
-   * false.
+   * Adds the lock name to metrics and spans. Each name becomes a time series, so use `true` only with few names. A
+   * function returns the name to export, such as "sync" for "sync:acme", or undefined for none. Default: false.
    */
-  lockNames?: boolean;
+  lockNames?: boolean | ((name: string) => string | undefined);
 }
 
 const CONFIG_OPTIONS: readonly (keyof HoldfastInstrumentationConfig)[] = ["enabled", "lockNames"];
@@ -52,6 +54,8 @@ interface Ongoing {
   readonly election: Attributes | undefined;
   /** None for elections: a term lasts for days, and a span is exported when it ends. */
   readonly span: Span | undefined;
+  /** Removes a hold from the gauge of the oldest one, which leaves out terms. */
+  readonly endAge: (() => void) | undefined;
 }
 
 /**
@@ -75,6 +79,7 @@ export class HoldfastInstrumentation {
   /** Locks that are held for a callback. */
   readonly #scoped = new WeakSet<HoldEvent>();
   readonly #jobDeadlines = new JobDeadlines();
+  readonly #holdAges = new HoldAges();
   #isEnabled = false;
 
   constructor(config: HoldfastInstrumentationConfig = {}) {
@@ -109,6 +114,7 @@ export class HoldfastInstrumentation {
 
   disable(): void {
     this.#isEnabled = false;
+    this.#holdAges.clear();
     for (const [channel, listener] of this.#listeners) unsubscribe(channel, listener);
   }
 
@@ -156,12 +162,27 @@ export class HoldfastInstrumentation {
     instruments.jobOverdue.addCallback((result) => {
       if (this.#isEnabled) this.#jobDeadlines.observe(result);
     });
+    instruments.oldestHold.addCallback((result) => this.#holdAges.observe(result));
     return instruments;
   }
 
   #attributesOf({ engine, name }: NamedEvent, others: Attributes): Attributes {
-    const named = this.#config.lockNames === true ? { "holdfast.lock.name": name } : {};
+    const exported = this.#exportedName(name);
+    const named = exported === undefined ? {} : { "holdfast.lock.name": exported };
     return { "holdfast.engine": engine, ...others, ...named };
+  }
+
+  #exportedName(name: string): string | undefined {
+    const { lockNames } = this.#config;
+    if (typeof lockNames !== "function") return lockNames === true ? name : undefined;
+    try {
+      const exported = lockNames(name);
+      return typeof exported === "string" ? exported : undefined;
+    } catch (error) {
+      // An error in a subscriber of a diagnostics channel would end the process.
+      diag.error("the lockNames function of HoldfastInstrumentation failed", error);
+      return undefined;
+    }
   }
 
   /** Lets a query compare one election across processes, also if names are not exported. */
@@ -171,7 +192,6 @@ export class HoldfastInstrumentation {
   }
 
   #begin(event: AcquireEvent | HoldEvent, state: Ongoing["state"]): void {
-    const { lockNames = false } = this.#config;
     const attributes = this.#attributesOf(event, { "holdfast.lock.mode": event.mode });
     if (event.isElection) attributes["holdfast.election"] = true;
     this.#instruments.active.add(1, { ...attributes, "holdfast.lock.state": state });
@@ -179,11 +199,13 @@ export class HoldfastInstrumentation {
     if (election !== undefined) this.#instruments.candidates.add(1, election);
     // Without a 0 before it, Prometheus' `increase()` does not see the first loss.
     if (state === "held") this.#instruments.losses.add(0, attributes);
-    const title = `${state === "held" ? "hold" : "acquire"} ${lockNames ? event.name : "lock"}`;
+    const name = attributes["holdfast.lock.name"] as string | undefined;
+    const title = `${state === "held" ? "hold" : "acquire"} ${name ?? "lock"}`;
     const span = event.isElection ? undefined : this.#tracer.startSpan(title, { kind: SpanKind.INTERNAL, attributes });
     if ("token" in event) span?.setAttribute("holdfast.lock.token", String(event.token));
     if (event.weight !== undefined && event.weight > 1) span?.setAttribute("holdfast.lock.weight", event.weight);
-    this.#ongoing.set(event, { fromMs: systemClock.monotonicMs(), attributes, state, election, span });
+    const endAge = state === "held" && !event.isElection ? this.#holdAges.add(attributes) : undefined;
+    this.#ongoing.set(event, { fromMs: systemClock.monotonicMs(), attributes, state, election, span, endAge });
   }
 
   #endRequest(event: AcquireEvent): void {
@@ -209,7 +231,8 @@ export class HoldfastInstrumentation {
     const ongoing = this.#ongoing.get(event);
     if (ongoing === undefined) return;
     this.#ongoing.delete(event);
-    const { fromMs, attributes, state, election, span } = ongoing;
+    const { fromMs, attributes, state, election, span, endAge } = ongoing;
+    endAge?.();
     const { active, acquireDuration, holdDuration, candidates } = this.#instruments;
     active.add(-1, { ...attributes, "holdfast.lock.state": state });
     const duration = state === "held" ? holdDuration : acquireDuration;

@@ -4,6 +4,7 @@ import type { Counter, Histogram, Meter, ObservableGauge, UpDownCounter } from "
 export interface Instruments {
   readonly acquireDuration: Histogram;
   readonly holdDuration: Histogram;
+  readonly oldestHold: ObservableGauge;
   readonly active: UpDownCounter;
   readonly losses: Counter;
   readonly deadlocks: Counter;
@@ -31,6 +32,10 @@ export function createInstruments(meter: Meter): Instruments {
     holdDuration: meter.createHistogram("holdfast.lock.hold.duration", {
       ...seconds,
       description: "Time from the grant of a lock to its release or its loss.",
+    }),
+    oldestHold: meter.createObservableGauge("holdfast.lock.hold.oldest", {
+      unit: "s",
+      description: "Age of the oldest lock that this process holds now, or 0.",
     }),
     active: meter.createUpDownCounter("holdfast.lock.active", {
       unit: "{lock}",

@@ -57,6 +57,20 @@ export function alertCases(engine) {
     assertResolved();
   });
 
+  scenario("a hung holder fires LockHeldTooLong", async ({ locks, scrape, assertFired, assertResolved, ageHolds }) => {
+    ageHolds();
+    await locks.election("led").campaign();
+    const lock = await locks.acquire("hung");
+    const work = () => locks.request("brief", () => {});
+    await scrape(15, work);
+    assertFired();
+    await scrape(2, work);
+    assertFired("LockHeldTooLong");
+    await lock.release();
+    await scrape(1);
+    assertResolved();
+  });
+
   scenario("one election without a leader fires NoLeader", async ({ locks, scrape, assertFired, assertResults }) => {
     await locks.election("led").campaign();
     await locks.acquire("blocked");

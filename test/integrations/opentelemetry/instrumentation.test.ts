@@ -16,6 +16,7 @@ import { freePort } from "../../../servers/free-port.ts";
 import { adapters, fencedTransaction, sqlFence, StaleTokenError } from "../../../src/fence/index.ts";
 import { connect, type LockManager, singleFlight } from "../../../src/index.ts";
 import { HoldfastInstrumentation } from "../../../src/integrations/opentelemetry/index.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 
 const ROOT = join(import.meta.dirname, "../../..");
 const exporter = new PrometheusExporter({ preventServerStart: true });
@@ -160,6 +161,44 @@ test("a lost lock is an error of its span; names are exported only with lockName
   await steal("public");
   assert.ok(spans.getFinishedSpans().some(({ name }) => name === "hold public"));
   assert.ok((await scrape()).includes('holdfast_lock_name="public"'));
+});
+
+test("lockNames can group names, omit them or fail", async () => {
+  spans.reset();
+  instrumentation.setConfig({ lockNames: (name) => (name === "omitted" ? undefined : /^(\w+):/.exec(name)[1]) });
+  for (const name of ["sync:acme", "sync:globex", "omitted", "throws"]) await locks.request(name, () => {});
+  const holds = spans.getFinishedSpans().filter(({ name }) => name.startsWith("hold"));
+  assert.deepEqual(
+    holds.map(({ name }) => name),
+    ["hold sync", "hold sync", "hold lock", "hold lock"],
+  );
+  const text = await scrape();
+  assert.equal(valueOf(text, "holdfast_lock_hold_duration_count", { holdfast_lock_name: "sync" }), 2);
+  assert.doesNotMatch(text, /acme|omitted|throws/);
+});
+
+test("a gauge has the age of the oldest hold until it is released, lost or no longer watched", async (t) => {
+  instrumentation.setConfig({ lockNames: () => "aged" });
+  let nowMs = systemClock.monotonicMs();
+  t.mock.method(systemClock, "monotonicMs", () => nowMs);
+  const age = async () =>
+    Math.round(valueOf(await scrape(), "holdfast_lock_hold_oldest", { holdfast_lock_name: "aged" }));
+  const held = [];
+  for (const name of ["first", "second", "third"]) {
+    held.push(await locks.acquire(name));
+    nowMs += 1_000;
+  }
+  await locks.election("term").campaign();
+  assert.equal(await age(), 3);
+  await held[0].release();
+  assert.equal(await age(), 2);
+  await locks.request("second", { steal: true }, () => {});
+  assert.equal(await age(), 1);
+  instrumentation.disable();
+  await held[2].release();
+  instrumentation.enable();
+  assert.equal(await age(), 0);
+  assert.doesNotMatch(await scrape(), /^holdfast_lock_hold_oldest.*election/m);
 });
 
 async function steal(name: string): Promise<void> {

@@ -7,7 +7,9 @@ import { PrometheusExporter, PrometheusSerializer } from "@opentelemetry/exporte
 import { MeterProvider } from "@opentelemetry/sdk-metrics";
 import { temporaryDirectory } from "../../../servers/exit-cleanup.ts";
 import { requireProgram } from "../../../servers/programs.ts";
+import { HoldAges } from "../../../src/integrations/opentelemetry/hold-ages.ts";
 import { HoldfastInstrumentation } from "../../../src/integrations/opentelemetry/index.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 
 const SHIPPED = join(import.meta.dirname, "../../../docs/guide/telemetry");
 const { panels } = JSON.parse(readFileSync(join(SHIPPED, "dashboard.json"), "utf8"));
@@ -63,6 +65,18 @@ export async function startPrometheus(t, config = {}) {
           if (!series.has(name)) series.set(name, []);
           series.get(name)[minutes] = value;
         }
+      }
+    },
+    /** From now on, holds age by a minute with each scrape. Their leases stay on the real clock. */
+    ageHolds: () => {
+      for (const method of ["add", "observe"]) {
+        const original = HoldAges.prototype[method];
+        t.mock.method(HoldAges.prototype, method, function (argument) {
+          const { mock } = t.mock.method(systemClock, "monotonicMs", () => minutes * 60_000);
+          const result = original.call(this, argument);
+          mock.restore();
+          return result;
+        });
       }
     },
     assertResults,
