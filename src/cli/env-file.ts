@@ -8,6 +8,7 @@
 import { statSync } from "node:fs";
 import { readSmallText, sizeLimit } from "../config/small-file.ts";
 import { type Arguments, quoted } from "./arguments.ts";
+import { continuedVariables, countQuotes } from "./env-continuations.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { isSameStore, refuseMovingPath, withoutLogin } from "./store-location.ts";
 
@@ -32,6 +33,8 @@ interface EnvFile {
   readonly isObscured: (name: string) => boolean;
   /** Whether the parser found no closing quote, and so kept the opening one and only the first line. */
   readonly isUnclosed: (name: string) => boolean;
+  /** Whether a later line, which the parser did not include, ends with the value's quote. */
+  readonly isContinued: (name: string) => boolean;
   readonly isSingleQuoted: (name: string) => boolean;
 }
 
@@ -71,6 +74,8 @@ function valueProblem(file: EnvFile, name: string): string | undefined {
   if (file.isCut(name)) return `ends at an unquoted #. ${QUOTING_ADVICE} Put a space before a comment.`;
   if (file.isUnclosed(name))
     return `has an unclosed quote, or spans lines and contains its own quote. ${QUOTING_ADVICE}`;
+  if (file.isContinued(name))
+    return `seems to continue on later lines, but ends early at its own quote. ${QUOTING_ADVICE} Remove other stray lines.`;
   if (value.includes("${") && !file.isSingleQuoted(name)) {
     return "refers to another variable, which is not expanded. Write the complete value, or use single quotes for a literal ${…}.";
   }
@@ -136,6 +141,7 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
   const escaped = parse(text.replaceAll(/[%#"'`]/g, (character) => `%${character.charCodeAt(0).toString(16)}`));
   const lineOf = (name: string): string => decodeURIComponent(escaped[name] ?? "");
   const withCleanNames = parse(text.replaceAll(/^[^=:\r\n]+/gm, withoutInvisible));
+  const continued = continuedVariables(text, parse);
   return {
     path,
     variables: { ...withCleanNames, ...variables },
@@ -146,6 +152,7 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
       withoutComments[name]?.startsWith(`${variables[name]}\0`) === true ||
       isCutInQuotes(lineOf(name), variables[name] ?? ""),
     isUnclosed: (name) => hasUnclosedQuote(lineOf(name), variables[name] ?? ""),
+    isContinued: (name) => continued.has(name),
     isSingleQuoted: (name) => lineOf(name).startsWith("'") && !variables[name]?.startsWith("'"),
   };
 }
@@ -170,8 +177,7 @@ function isCutInQuotes(line: string, value: string): boolean {
 function hasUnclosedQuote(line: string, value: string): boolean {
   const [quote] = /^["'`]/.exec(line) ?? [];
   if (quote === undefined || !value.startsWith(quote) || line.startsWith(quote + quote)) return false;
-  const unescapedQuotes = value.replaceAll(`\\${quote}`, "").split(quote).length - 1;
-  return unescapedQuotes % 2 === 1;
+  return countQuotes(value, quote) % 2 === 1;
 }
 
 function readEnvText(option: FileOption, path: string): string {

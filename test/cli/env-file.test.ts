@@ -67,6 +67,12 @@ test("a value that would not arrive as written is refused by name, unless it is 
     'A="{"a": "s3cret",\n"b": 1}"': /unclosed quote/,
     "A='s3cret\nit's here\nlast'": /unclosed quote/,
     "A=`s3cret\nmore": /unclosed quote/,
+    'A="{"a":"s3cret"\n,"b":1}"': /later lines/,
+    'A="{"a":1,\n\n"b":"s3cret"\n}" # note': /unclosed quote/,
+    'A="say "s3cret\nand more" twice"': /later lines/,
+    'A="say "\ns3cret" twice"': /later lines/,
+    'A="one\ntwo "\ns3cret" three"': /later lines/,
+    'A="echo "s3cret"\n# the end"': /later lines/,
     "A=s3cret${B}": /not expanded/,
     [`A="'s3cret\${B}'"`]: /not expanded/,
     "A=s3cret\xe9": /not valid UTF-8/,
@@ -125,6 +131,18 @@ test("a # that a quote inside a quoted value exposes is refused, and a comment i
   ]) {
     assert.equal(await valueOf(written), value);
   }
+});
+
+test("a value is refused if its later lines resemble assignments, but lines that only hold quotes are not", async () => {
+  const { load } = await project({
+    script: "A='echo 'a'\nx=1\ny=2'",
+    replaced: 'A="{"a":"b"\n}"\nA=1',
+    valid: `[app]\nA="a"\n# the 5"\nB=5"\nC="{"a":1}"\n# "quoted"\nD=echo "d"\nE="e\nf"\nset -a\nF='f'`,
+  });
+  await assert.rejects(load("env-file", ["script"]), { message: /^A in .*later lines/ });
+  assert.deepEqual(await load("env-file", ["replaced"]), { A: "1" });
+  const valid = { A: "a", B: '5"', C: '{"a":1}', D: 'echo "d"', E: "e\nf", F: "f" };
+  assert.deepEqual(await load("env-file", ["valid"]), valid);
 });
 
 test("an invisible character hides no later assignment, and remains in a value", async () => {
