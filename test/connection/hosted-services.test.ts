@@ -28,7 +28,7 @@ async function trigger(url, name) {
 
 async function assertPollsOnlyOnRequest(url) {
   await assert.rejects(trigger(url, "default"), { code: "CONFIG", message: /triggerPollMs is 0/ });
-  await trigger(`${url}?triggerPollMs=50`, "polled");
+  await trigger(`${url}${url.includes("?") ? "&" : "?"}triggerPollMs=50`, "polled");
 }
 
 // neon.com/docs/reference/compatibility lists fsync as off, and neon.com/docs/introduction/compute-lifecycle says that
@@ -48,13 +48,22 @@ test("Neon is durable without fsync, and is not polled", async (t) => {
 });
 
 // Upstash's INFO has the field upstash_version, and upstash/docs, redis/overall/billing.mdx, prices each command.
-test("Upstash is not polled", async (t) => {
+async function upstash(t) {
   const relay = await startRelay(t, (await server(t)).port);
   relay.editReply = (data) => {
     const at = data.indexOf("redis_git_dirty:");
     if (at >= 0) data.write("upstash_version:", at);
   };
-  await assertPollsOnlyOnRequest(relay.url);
+  return relay.url;
+}
+
+test("Upstash is not polled", async (t) => {
+  await assertPollsOnlyOnRequest(await upstash(t));
+});
+
+test("Redlock does not poll if a node is on Upstash", async (t) => {
+  const urls = await Promise.all([server(t).then(({ url }) => url), upstash(t), upstash(t)]);
+  await assertPollsOnlyOnRequest(`redlock:${urls.join()}?bootstrap=true&nodeTimeoutMs=1000`);
 });
 
 async function assertNoPausePromised(url, cause) {

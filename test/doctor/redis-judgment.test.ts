@@ -133,6 +133,14 @@ const REDIS = {
     "an unreachable Sentinel": monitored({ failure: "refused" }),
     "a Sentinel that only another knows": monitored({ peers: listed("third") }),
     "a Sentinel of another master": monitored({ masterRunId: "other" }),
+    "a master whose run_id is zeros": replica(
+      {},
+      { master: { run_id: "000" }, topology: { kind: "sentinel", sentinels: [{ ...SENTINEL, masterRunId: "000" }] } },
+    ),
+    "a replica that only a run_id of zeros matches": replica(
+      { run_id: "000" },
+      { topology: { kind: "sentinel", sentinels: [{ ...SENTINEL, replicas: listed("000") }] } },
+    ),
     "a Sentinel that hides its replicas": monitored({ replicas: undefined }),
     "as many replicas, but another one": monitored({ replicas: listed("other") }),
     "an absent, unannounced replica": monitored({ replicas: [] }),
@@ -203,4 +211,11 @@ test("the summary names what a holder needs to keep its lock", () => {
   const redlock = (durableNodes) => summaryOf([judgePersistence([server("node", {})], { durableNodes })]);
   assert.match(redlock(false), /a restart: only if a majority of the nodes keeps running/);
   assert.match(redlock(true), /a restart: yes;/);
+});
+
+test("replicas whose run_id is zeros are not said to be one server", () => {
+  const facts = deployment({ replicas: [{ run_id: "000" }, { run_id: "000" }] });
+  const text = JSON.stringify(judgeShards(facts, { minReplicas: 2 }));
+  assert.match(text, /hides its run_id/);
+  assert.doesNotMatch(text, /addresses lead to this server/);
 });

@@ -19,3 +19,8 @@ export function runIdOf(info: ServerInfo): string | undefined {
 export function nonZeroId(id: string | undefined): string | undefined {
   return id !== undefined && /[^0]/.test(id) ? id : undefined;
 }
+
+/** Whether the service bills each command, as Upstash does. */
+export function isMetered(info: ServerInfo): boolean {
+  return info.has("upstash_version");
+}

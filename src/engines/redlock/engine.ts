@@ -51,7 +51,7 @@ const CLOSE_TIMEOUT_MS = 2_000;
 const MAX_ANNOUNCEMENT_MS = 10_000;
 
 export class RedlockEngine implements Engine {
-  readonly traits: Traits;
+  traits: Traits;
   readonly clock: Clock;
   readonly maxTtlMs: number;
   readonly markers: Markers = new RedlockMarkers(() => this.#open().group);
@@ -134,6 +134,8 @@ export class RedlockEngine implements Engine {
     try {
       if (this.#closed !== undefined) throw new ClosedError();
       await group.connect();
+      if (group.nodes.some(({ isMetered }) => isMetered))
+        this.traits = withTriggerPoll(REDLOCK_TRAITS, this.#settings.triggerPollMs ?? 0);
     } catch (error) {
       await this.#disconnect();
       throw error;

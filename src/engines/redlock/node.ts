@@ -6,7 +6,7 @@ import { Batcher } from "../../core/lease/batcher.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
-import { parseInfo, runIdOf } from "../../clients/redis/info.ts";
+import { isMetered, parseInfo, runIdOf } from "../../clients/redis/info.ts";
 import type { OpenSource } from "../../clients/redis/open.ts";
 import { RedisReplyError, replyCode, UnexpectedReplyError } from "../../clients/redis/errors.ts";
 import { newRequestId } from "../../core/contract/name.ts";
@@ -58,6 +58,8 @@ export class RedlockNode {
   readonly address: string;
   readonly source: Source;
   readonly connection: NodeConnection;
+  /** Whether the server of the latest connection bills each command. */
+  isMetered = false;
   readonly #parts: NodeParts;
   readonly #release: () => void;
   readonly #batches = new Batcher<VoteCall, string>({
@@ -262,6 +264,7 @@ export class RedlockNode {
     this.#sampleClock(sentMs, ...time, this.#parts.clock.monotonicMs());
     const server = parseInfo(String(info));
     this.#run = runIdOf(server) ?? "";
+    this.isMetered = isMetered(server);
     this.#record = recordOf(record);
     this.#isOutdated = false;
     this.#voteKey = undefined;

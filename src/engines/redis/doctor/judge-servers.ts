@@ -1,6 +1,7 @@
 /** Judges the settings of each master and of its replicas. */
 import { FULL_MEMORY_ADVICE, isMemoryFull, mayHaveAbsentReplicas } from "../../../clients/redis/doctor/server-state.ts";
 import { ENABLE_PERSISTENCE, WITHOUT_CONFIG } from "../../../clients/redis/doctor/persistence.ts";
+import { runIdOf } from "../../../clients/redis/index.ts";
 import { judgeClock, MAX_MEMBER_SKEW_MS } from "../../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
 import { guardedLoss } from "../../../core/diagnostics/recovery-findings.ts";
@@ -191,8 +192,11 @@ function whyNotIdentified({ info }: Server, { master, replicas }: Shard): string
   if (info.get("role") !== "slave") return "the address does not lead to a replica";
   if (info.get("master_link_status") !== "up") return "it is not synchronized with its master";
   if (info.get("master_replid") !== master.info.get("master_replid")) return "it follows another master";
-  const same = replicas.filter((each) => isSeen(each) && each.info.get("run_id") === info.get("run_id"));
-  return same.length > 1 ? "several replicas' addresses lead to this server" : undefined;
+  const runId = runIdOf(info);
+  const same = replicas.filter((each) => isSeen(each) && runIdOf(each.info) === runId);
+  if (same.length <= 1) return undefined;
+  if (runId === undefined) return "it hides its run_id, so another replica's address may lead to the same server";
+  return "several replicas' addresses lead to this server";
 }
 
 function judgeReplicaEviction({ info }: Server, shard: Shard, options: RedisStoreOptions): Finding {

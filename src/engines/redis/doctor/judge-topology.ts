@@ -1,5 +1,6 @@
 /** Judges whether the examined servers are all that the deployment has, and how long its failover takes. */
 import type { Unseen } from "./members.ts";
+import { runIdOf } from "../../../clients/redis/index.ts";
 import type { FailoverTime } from "../../../core/diagnostics/examination.ts";
 import { type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
 import { withCost } from "../../../core/diagnostics/remedy.ts";
@@ -59,7 +60,7 @@ function judgeSentinels(sentinels: readonly (Sentinel | UnseenMember)[], shards:
         "start it, and grant the permissions listed in docs/engines/redis.md; SENTINEL RESET removes a retired one";
       return incomplete(`${name} was not examined: ${sentinel.failure}`, advice);
     }
-    if (sentinel.masterRunId !== shards[0]?.master.info.get("run_id"))
+    if (shards[0] === undefined || sentinel.masterRunId !== runIdOf(shards[0].master.info))
       return incomplete(`${name} is not known to monitor this master`, "compare SENTINEL MASTER on all Sentinels");
     const peer = sentinel.peers.find(({ runId }) => !ids.has(runId));
     if (peer !== undefined)
@@ -79,7 +80,7 @@ function absentReplicas({ replicas = [], replicaCount }: Sentinel, connected: Sh
   const seen = connected.filter(isSeen);
   const absent = replicas
     .filter(({ address }) => !connected.some((each) => each.address === address))
-    .filter(({ runId }) => !seen.some(({ info }) => info.get("run_id") === runId))
+    .filter(({ runId }) => !seen.some(({ info }) => runIdOf(info) === runId))
     .map(({ address }) => address);
   const unannounced = seen.filter(({ info }) => info.get("replica_announced") === "0").length;
   return replicaCount - replicas.length <= unannounced ? absent : [...absent, "one with replica-announced no"];
