@@ -53,13 +53,14 @@ describe("instructions", { concurrency: 3 }, () => {
     assert.equal(await isPermanent("short"), false);
   });
 
-  test("with persistence and --store-wait, a job outlasts a restart of all nodes and runs once", async (t) => {
+  test("with persistence, a job outlasts a restart of all nodes and runs once", async (t) => {
     // The quarantine must outlast the few seconds for which any call retries.
     const { nodes, url } = await deployment(t, 3, { settings: ["appendonly yes"] }, 15_000);
     assert.equal(await succeeds(url, ...JOB, "-c", "echo ran"), "ran\n");
     await Promise.all(nodes.map((node) => node.restart()));
-    assert.equal((await cli(url, ...JOB, "-c", "echo ran")).code, 69);
-    assert.equal(await succeeds(url, ...JOB, "--store-wait", "90s", "-c", "echo ran"), "");
+    assert.equal((await cli(url, ...JOB, "--store-wait", "0", "-c", "echo ran")).code, 69);
+    // By default, a job retries for up to five minutes.
+    assert.equal(await succeeds(url, ...JOB, "-c", "echo ran"), "");
   });
 
   test("doctor --wait after each restart keeps a job's record without persistence", async (t) => {
