@@ -221,9 +221,10 @@ async function failOver(
   to: PostgresServer,
   replica: PostgresReplica | undefined,
 ): Promise<readonly Outcome[]> {
-  // A live subscriber has its publisher's marker. The pause that follows only postpones the first holder.
-  const noPause = replica === undefined && from !== to ? "&recoveryMs=0" : "";
-  const locks = await connect(`${from.url}?commandTimeoutMs=3000${noPause}`, { lazy: true, ttlMs: 120_000 });
+  // Clients refuse a live subscriber unless they accept the risk that the doctor describes. It also has its publisher's
+  // marker, and the pause that follows only postpones the first holder.
+  const onSubscriber = replica === undefined && from !== to ? "&accept=subscription&recoveryMs=0" : "";
+  const locks = await connect(`${from.url}?commandTimeoutMs=3000${onSubscriber}`, { lazy: true, ttlMs: 120_000 });
   t.after(() => locks.close());
   const attempt = (name: string) =>
     locks.tryAcquire(name).catch((error) => assert.equal(error.code, "ENGINE_UNAVAILABLE"));
@@ -281,7 +282,7 @@ test("errors name a full disk, and locks work again once there is space", async 
   const { primary } = await stageOn(t, { diskMb: 100 });
   const locks = await locksOn(t, primary);
   const free = await primary.fillDisk();
-  assert.match((await rejectsWith("ENGINE_UNAVAILABLE", locks.acquire("name"))).message, /disk is full/);
+  assert.match((await rejectsWith("ENGINE_UNAVAILABLE", locks.tryAcquire("name"))).message, /disk is full/);
   await free();
   await locks.request("name", () => {});
   // Now the tables have pages with room for a write.
