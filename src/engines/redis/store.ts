@@ -4,7 +4,7 @@
  */
 import type { AcceptedRisks } from "../../config/accept.ts";
 import { withTriggerPoll } from "../../config/trigger-poll.ts";
-import { PRIORITY, type RedisClient, runIdOf } from "../../clients/redis/index.ts";
+import { isMetered, PRIORITY, type RedisClient, runIdOf } from "../../clients/redis/index.ts";
 import type { InspectOptions, OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type {
   Answer,
@@ -307,8 +307,7 @@ export class RedisStore implements LeaseStore {
       recovery?.gateOf("").invalidate();
       server = await check();
     }
-    // Upstash bills each command.
-    if (server.masters.some(({ info }) => info.has("upstash_version")))
+    if (server.masters.some(({ info }) => isMetered(info)))
       this.traits = withTriggerPoll(this.traits, this.#options.triggerPollMs ?? 0);
     const refusal = await protection.open(server.masters);
     if (wakeups.obstacle === "missing" && this.#options.minReplicas > 0) await redis.serverCommand(["wait", "0", "1"]);
