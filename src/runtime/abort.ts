@@ -1,4 +1,5 @@
 /** Stops waiting for work that cannot be cancelled. */
+import { Stop } from "./stop.ts";
 import { TransientMap, TransientSet } from "./transient.ts";
 
 /**
@@ -20,7 +21,8 @@ export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefin
  * In Node.js, a removed listener stays linked to its successor. On a signal that many requests share, one in the old
  * generation would therefore keep all later requests from being collected young, unless the listener is emptied.
  */
-export function whenAborted(signal: AbortSignal, listener: () => void): () => void {
+export function whenAborted(signal: AbortSignal | Stop, listener: () => void): () => void {
+  if (signal instanceof Stop) return signal.listen(listener);
   let current: (() => void) | undefined = listener;
   const forward = (): void => current?.();
   signal.addEventListener("abort", forward);

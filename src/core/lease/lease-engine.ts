@@ -18,6 +18,7 @@ import type {
   WithdrawOptions,
 } from "../contract/engine.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { asSignal, type Stop, takesStop } from "../../runtime/stop.ts";
 import { TransientMap } from "../../runtime/transient.ts";
 import { GateUpkeep } from "./gate-upkeep.ts";
 import { gateFor, type LeaseConnection } from "./lease-connection.ts";
@@ -45,6 +46,8 @@ export class LeaseEngine implements Engine {
   #closing: Promise<void> | undefined;
 
   constructor(store: LeaseStore, clock: Clock) {
+    // oxlint-disable-next-line typescript/unbound-method
+    takesStop.add(LeaseEngine.prototype.request);
     this.clock = clock;
     this.accepted = store.accepted;
     this.watch = store.watch?.bind(store);
@@ -94,7 +97,8 @@ export class LeaseEngine implements Engine {
     return this.#store.open(events, options);
   }
 
-  async request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
+  request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null>;
+  async request(spec: RequestSpec, signal?: AbortSignal | Stop): Promise<Grant | null> {
     const { releases } = this.#connection;
     const earlierReleases = spec.wait ? undefined : releases.unconfirmed(spec.name);
     let hasAwaitedReleases = false;
@@ -105,12 +109,12 @@ export class LeaseEngine implements Engine {
       if (!spec.wait) gateFor(this.#connection, spec)?.throwIfClosed(spec.ttlMs);
       let outcome = await new PendingRequest(this.#connection, spec, wasQueued, signal).wait();
       if (outcome instanceof LeaseGrant && !passesGate(this.#connection, spec, outcome))
-        outcome = await this.#waitAtGate(spec, outcome, signal);
+        outcome = await this.#waitAtGate(spec, outcome, asSignal(signal));
       // Its lease expired during a pause or the server lost it, so it queues again as a new request.
       if (outcome === "lapsed") continue;
       if (outcome === "left") {
         // The timeout ends this pause, unless a step of the wall clock has made the request leave too early.
-        await sleep(this.clock, 2 * (this.#store.withdrawalMs ?? 0), signal);
+        await sleep(this.clock, 2 * (this.#store.withdrawalMs ?? 0), asSignal(signal));
         continue;
       }
       if (outcome !== "busy") return outcome;
@@ -119,7 +123,7 @@ export class LeaseEngine implements Engine {
       if (ownReleases === undefined || hasAwaitedReleases) return null;
       // The lock may be busy only because an outage has delayed this client's release.
       spec.progress?.failed(new EngineUnavailableError("the store has not confirmed an earlier release of this lock"));
-      await unlessAborted(ownReleases, signal);
+      await unlessAborted(ownReleases, asSignal(signal));
       hasAwaitedReleases = true;
     }
   }

@@ -6,6 +6,7 @@ import { whenAborted } from "../../runtime/abort.ts";
 import type { Alarm } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
+import type { Stop } from "../../runtime/stop.ts";
 import { endEpisode, isRetryable, temporaryConditionOf, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import type { Client, Lease, RequestSpec } from "../contract/engine.ts";
 import {
@@ -79,7 +80,7 @@ export class PendingRequest implements Delivery {
   readonly spec: RequestSpec;
   readonly #connection: LeaseConnection;
   readonly #outcome = Promise.withResolvers<Outcome>();
-  readonly #signal: AbortSignal | undefined;
+  readonly #signal: AbortSignal | Stop | undefined;
   #state: State = "adding";
   /**
    * One command is in flight at a time. `outdated`: its reply may predate a notification, so another command follows.
@@ -114,7 +115,12 @@ export class PendingRequest implements Delivery {
   #leaveAlarm: Alarm | undefined;
   #stopListening: (() => void) | undefined;
 
-  constructor(connection: LeaseConnection, spec: RequestSpec, wasQueued: boolean, signal: AbortSignal | undefined) {
+  constructor(
+    connection: LeaseConnection,
+    spec: RequestSpec,
+    wasQueued: boolean,
+    signal: AbortSignal | Stop | undefined,
+  ) {
     // A caller is dropped at most once; see queue.ts.
     this.request = leaseRequestOf(spec, connection.clock, spec.wait && !spec.steal && !wasQueued);
     this.spec = spec;

@@ -6,6 +6,7 @@ import { withTriggerPoll } from "../../config/trigger-poll.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { ClosedError } from "../../runtime/errors.ts";
+import { asSignal, type Stop, takesStop } from "../../runtime/stop.ts";
 import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import { intactMs } from "../contract/durability.ts";
 import type {
@@ -106,15 +107,15 @@ export class ManagedEngine implements Engine {
     return this.#call(async () => {});
   }
 
-  request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
-    if (this.#state === "open") return detached(() => this.#engine.request(spec, signal));
+  request(spec: RequestSpec, signal?: AbortSignal | Stop): Promise<Grant | null> {
+    if (this.#state === "open") return detached(() => this.#request(spec, signal));
     spec.progress?.sent();
     const request = (): Promise<Grant | null> => {
       // An engine need not report anything, and its waiter must not seem to be connecting still.
       if (spec.wait) spec.progress?.queued();
-      return this.#engine.request(spec, signal);
+      return this.#request(spec, signal);
     };
-    return this.#defer(request, spec.isInner !== true, signal);
+    return this.#defer(request, spec.isInner !== true, asSignal(signal));
   }
 
   takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {
@@ -156,6 +157,12 @@ export class ManagedEngine implements Engine {
     // An attempt to connect may take long; it closes the engine itself when it ends.
     if (isOpening) this.#attempt?.abort(new ClosedError());
     else await this.#engine.close();
+  }
+
+  #request(spec: RequestSpec, signal: AbortSignal | Stop | undefined): Promise<Grant | null> {
+    const engine = this.#engine;
+    // oxlint-disable-next-line typescript/unbound-method
+    return engine.request(spec, takesStop.has(engine.request) ? (signal as AbortSignal) : asSignal(signal));
   }
 
   #call<T>(work: () => Promise<T>): Promise<T> {

@@ -2,8 +2,10 @@
  * Enforces `waitMs` and `storeWaitMs`, and decides whether a busy lock or an outage has ended a wait. A request retries
  * without a limit of its own, until this ends it.
  */
+import type { SharedSignals } from "../../runtime/abort.ts";
 import type { Alarm } from "../../runtime/alarms.ts";
 import { describeHolder, EngineUnavailableError, LockTimeoutError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { Stop } from "../../runtime/stop.ts";
 import { labelled } from "../contract/client-label.ts";
 import type { Client } from "../contract/client.ts";
 import type { CallProgress } from "./call-progress.ts";
@@ -25,11 +27,13 @@ export interface Call {
   readonly progress: CallProgress;
 }
 
-/** Watches both limits of one step of a call with a single alarm, until `end`. */
-export class Wait {
+/**
+ * One step of a call, until `end`. It aborts at the end of `waitMs`, or when the store has been unavailable for
+ * `storeWaitMs` without interruption. A single alarm watches both limits.
+ */
+export class Wait extends Stop {
   readonly #call: Call;
   readonly #untilMs: number;
-  readonly #controller = new AbortController();
   /** How far the stopwatch was behind the clock when the first step of the call began. */
   readonly #firstLagMs: number;
   /** When `storeWaitMs` began. On the stopwatch. */
@@ -38,9 +42,11 @@ export class Wait {
   #storeCheckMs: number;
   #endCheckMs: number;
   #alarm: Alarm | undefined;
+  #stopFollowing: (() => void) | undefined;
 
   /** `untilMs` is the end of `waitMs`, which the steps of a call share. Monotonic. */
   constructor(call: Call, untilMs: number) {
+    super();
     const { progress } = call;
     const { clock, stopwatch } = progress.contacts;
     this.#call = call;
@@ -54,19 +60,16 @@ export class Wait {
     this.#schedule();
   }
 
-  /** Aborts at the end of `waitMs`, or when the store has been unavailable for `storeWaitMs` without interruption. */
-  get signal(): AbortSignal {
-    return this.#controller.signal;
-  }
-
-  abort(reason: unknown): void {
-    this.#controller.abort(reason);
+  /** Also aborts with the caller's `signal`. */
+  follow(signal: AbortSignal, signals: SharedSignals): void {
+    this.#stopFollowing = signals.whenAborted(signal, () => this.abort(signal.reason));
   }
 
   end(): void {
     const { progress } = this.#call;
     const { clock, stopwatch } = progress.contacts;
     this.#alarm?.cancel();
+    this.#stopFollowing?.();
     progress.endWait();
     if (this.#untilMs === Infinity) return;
     const nowMs = clock.monotonicMs();

@@ -5,6 +5,7 @@ import { Backoff } from "../../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../../contract/engine.ts";
 import { LockLostError, LockTimeoutError } from "../../../runtime/errors.ts";
+import { asSignal } from "../../../runtime/stop.ts";
 import { isRetryable, temporaryConditionOf } from "../../../runtime/temporary-condition.ts";
 import { VERSION } from "../../../runtime/version.ts";
 import { slowStoreError } from "../../contract/lease.ts";
@@ -283,15 +284,20 @@ export class Requests {
       resolved.signal?.throwIfAborted();
       this.lifecycle.checkOpen();
       const spec = this.#specOf(resolved);
-      const request = (signal: AbortSignal | undefined): Promise<Grant | null> => {
-        const attempt = (): Promise<Grant | null> => this.engine.request(spec, signal);
-        return attempt().catch((error: unknown) => this.#retry(resolved, signal, error, attempt));
-      };
       resolved.progress.requested(resolved.name);
       // Engines report only on requests that wait.
       if (!spec.wait) resolved.progress.sent();
       // A set enforces the limits for all its names together.
-      const grant = await (resolved.isInSet ? request(resolved.signal) : this.inTime(resolved, request));
+      const wait = resolved.isInSet ? undefined : this.#beginWait(resolved, this.#waitEnd(resolved.limits));
+      const signal = wait ?? resolved.signal;
+      let grant: Grant | null;
+      try {
+        grant = await this.engine.request(spec, signal);
+      } catch (error) {
+        grant = await this.#retry(resolved, asSignal(signal), error, () => this.engine.request(spec, signal));
+      } finally {
+        wait?.end();
+      }
       resolved.progress.responded();
       return grant && this.#holdOf(grant, resolved, this.lifecycle.admitsCaller);
     } finally {
@@ -376,16 +382,21 @@ export class Requests {
     work: (signal: AbortSignal) => Promise<T>,
     untilMs: number = this.#waitEnd(resolved.limits),
   ): Promise<T> {
-    const { signal } = resolved;
-    signal?.throwIfAborted();
-    const wait = new Wait(resolved, untilMs);
-    const stopListening = signal && this.#signals.whenAborted(signal, () => wait.abort(signal.reason));
+    const wait = this.#beginWait(resolved, untilMs);
     try {
       return await work(wait.signal);
     } finally {
       wait.end();
-      stopListening?.();
     }
+  }
+
+  /** The caller must end the wait. Throws the reason of a signal that has already aborted. */
+  #beginWait(resolved: ResolvedRequest, untilMs: number): Wait {
+    const { signal } = resolved;
+    signal?.throwIfAborted();
+    const wait = new Wait(resolved, untilMs);
+    if (signal !== undefined) wait.follow(signal, this.#signals);
+    return wait;
   }
 
   /** When a wait that starts now times out. Monotonic. */
