@@ -4,6 +4,7 @@ import { readOptions } from "../../config/option-table.ts";
 import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { detached } from "../../runtime/context.ts";
 import { NotSupportedError } from "../../runtime/errors.ts";
+import { promiseTry } from "../../runtime/promise-try.ts";
 import { READ_BYTES } from "./manager/backlog.ts";
 import { closedForSignals, closeOnSignal } from "./manager/close-on-signal.ts";
 import type { Engine, Traits } from "../contract/engine.ts";
@@ -75,26 +76,23 @@ export class EngineLockManager {
 
   request<T>(name: string, callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
   request<T>(name: string, options: RequestOptions, callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
-  // Not async, which would add a suspended call to every lock.
   request<T>(
     name: string,
     second: RequestOptions | null | undefined | ((lock: HeldLock) => T),
     third?: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
-    try {
+    return promiseTry(() => {
       const { options, run } = callbackOf(second, third);
       return this.#requests.scoped(this.#requests.check(name, options), run);
-    } catch (error) {
-      return Promise.reject(error);
-    }
+    });
   }
 
-  async acquire(name: string, options: AcquireOptions = {}): Promise<HeldLock> {
-    return (await this.#requests.acquire(this.#requests.check(name, forWait(options)), asHandle)) as HeldLock;
+  acquire(name: string, options: AcquireOptions = {}): Promise<HeldLock> {
+    return promiseTry(() => this.#requests.handle(this.#requests.check(name, forWait(options))));
   }
 
-  async tryAcquire(name: string, options: TryOptions = {}): Promise<HeldLock | null> {
-    return await this.#requests.acquire(this.#requests.check(name, forAttempt(options)), asHandle);
+  tryAcquire(name: string, options: TryOptions = {}): Promise<HeldLock | null> {
+    return promiseTry(() => this.#requests.acquire(this.#requests.check(name, forAttempt(options)), asHandle));
   }
 
   async takeOver(text: string, options: LeaseOptions = {}): Promise<HeldLock | null> {

@@ -1,5 +1,6 @@
 /** One lock by name, with defaults: the manager's methods without the name. Every recipe hands out this shape. */
 import { ConfigError, NotSupportedError } from "../../../runtime/errors.ts";
+import { promiseTry } from "../../../runtime/promise-try.ts";
 import type { LockMode } from "../../contract/queue.ts";
 import type { HeldLock } from "../holds/held-lock.ts";
 import {
@@ -87,28 +88,33 @@ export class RecipeLock implements NamedLock {
 
   request<T>(callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
   request<T>(options: RequestOptions, callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
-  async request<T>(
+  request<T>(
     first: RequestOptions | null | undefined | ((lock: HeldLock) => T),
     second?: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
-    const [others, weight] = this.#splitWeight(first);
-    const { options, run } = callbackOf(others, second);
-    const resolved = this.#checkRequest(options, weight);
-    if (this.#recipe.reentrant) {
-      const scope = this.#requests.nesting.entered(this.#name);
-      if (scope !== undefined) return await reenter(this.#requests, scope, resolved, run);
-    }
-    return await this.#requests.scoped(resolved, run, this.#recipe.reentrant);
+    return promiseTry(() => {
+      const [others, weight] = this.#splitWeight(first);
+      const { options, run } = callbackOf(others, second);
+      const resolved = this.#checkRequest(options, weight);
+      const { reentrant } = this.#recipe;
+      const scope = reentrant ? this.#requests.nesting.entered(this.#name) : undefined;
+      if (scope !== undefined) return reenter(this.#requests, scope, resolved, run);
+      return this.#requests.scoped(resolved, run, reentrant);
+    });
   }
 
-  async acquire(options: RecipeOptions = {}): Promise<HeldLock> {
-    const [others, weight] = this.#splitWeight(options);
-    return await this.#requests.handle(this.#checkRequest(forWait(others), weight));
+  acquire(options: RecipeOptions = {}): Promise<HeldLock> {
+    return promiseTry(() => {
+      const [others, weight] = this.#splitWeight(options);
+      return this.#requests.handle(this.#checkRequest(forWait(others), weight));
+    });
   }
 
-  async tryAcquire(options: Omit<TryOptions, "mode"> = {}): Promise<HeldLock | null> {
-    const [others, weight] = this.#splitWeight(options);
-    return await this.#requests.acquire(this.#checkRequest(forAttempt(others), weight), asHandle);
+  tryAcquire(options: Omit<TryOptions, "mode"> = {}): Promise<HeldLock | null> {
+    return promiseTry(() => {
+      const [others, weight] = this.#splitWeight(options);
+      return this.#requests.acquire(this.#checkRequest(forAttempt(others), weight), asHandle);
+    });
   }
 
   /** Separates a semaphore's `weight` from the options that all locks have. */
