@@ -30,11 +30,14 @@ export class TransientMap<Key, Value> implements ReadonlyMap<Key, Value> {
 
   set(key: Key, value: Value): void {
     this.#map.set(key, value);
-    if (--this.#writesUntilCopy <= 0 && this.#iterations === 0) this.#copy();
+    if (--this.#writesUntilCopy <= 0 && this.#iterations === 0) this.#replace(new Map(this.#map));
   }
 
   delete(key: Key): boolean {
-    return this.#map.delete(key);
+    if (this.#map.size !== 1 || this.#iterations > 0 || !this.#map.has(key)) return this.#map.delete(key);
+    // V8 would rebuild the empty table, which takes several times as long as creating a map.
+    this.#replace(new Map());
+    return true;
   }
 
   clear(): void {
@@ -70,8 +73,8 @@ export class TransientMap<Key, Value> implements ReadonlyMap<Key, Value> {
     }
   }
 
-  #copy(): void {
-    this.#map = new Map(this.#map);
+  #replace(map: Map<Key, Value>): void {
+    this.#map = map;
     this.#writesUntilCopy = Math.max(MIN_WRITES_PER_COPY, this.#map.size * WRITES_PER_COPIED_ENTRY);
   }
 }

@@ -37,8 +37,11 @@ export interface QueueRequest {
 export class HolderSummary {
   #count = 0;
   #weight = 0;
-  #limit = Infinity;
-  readonly #countsByLimit = new Map<number, number>();
+  /** The holders with a limit of 1. Most queues have no others, and then need no map. */
+  #exclusiveCount = 0;
+  /** The limits of the other holders. */
+  #lowestLimit = Infinity;
+  #countsByLimit: Map<number, number> | undefined;
 
   get count(): number {
     return this.#count;
@@ -46,23 +49,29 @@ export class HolderSummary {
 
   /** Whether `request` may be held together with the current holders. */
   admits(request: QueueRequest): boolean {
-    return this.#count === 0 || this.#weight + weightOf(request) <= Math.min(this.#limit, limitOf(request));
+    const limit = this.#exclusiveCount > 0 ? 1 : Math.min(this.#lowestLimit, limitOf(request));
+    return this.#count === 0 || this.#weight + weightOf(request) <= limit;
   }
 
   add(holder: QueueRequest, count: number = 1): void {
     const limit = limitOf(holder);
-    this.#countsByLimit.set(limit, (this.#countsByLimit.get(limit) ?? 0) + count);
     this.#count += count;
     this.#weight += count * weightOf(holder);
-    this.#limit = Math.min(this.#limit, limit);
+    if (limit === 1) {
+      this.#exclusiveCount += count;
+      return;
+    }
+    this.#countsByLimit ??= new Map();
+    this.#countsByLimit.set(limit, (this.#countsByLimit.get(limit) ?? 0) + count);
+    this.#lowestLimit = Math.min(this.#lowestLimit, limit);
   }
 
   remove(holder: QueueRequest): void {
     const limit = limitOf(holder);
     this.add(holder, -1);
-    if (this.#countsByLimit.get(limit) !== 0) return;
+    if (this.#countsByLimit?.get(limit) !== 0) return;
     this.#countsByLimit.delete(limit);
-    this.#limit = Math.min(...this.#countsByLimit.keys());
+    this.#lowestLimit = Math.min(...this.#countsByLimit.keys());
   }
 }
 

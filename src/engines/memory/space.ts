@@ -1,6 +1,7 @@
 /** The queues that the memory engines of one name share. Also the reference for the engine kit and the simulation. */
 import type { Instant } from "../../runtime/clock.ts";
 import type { LossReason } from "../../runtime/errors.ts";
+import { TransientMap } from "../../runtime/transient.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
 import { minHoldWatchers } from "../../core/contract/queue.ts";
 import { type Linked, RequestQueue } from "./request-queue.ts";
@@ -30,11 +31,11 @@ const QUEUES_BEFORE_SWEEP = 1_000;
 const MICROS_PER_MS = 1_000;
 
 export class MemorySpace {
-  readonly #queues = new Map<string, NameQueue>();
+  readonly #queues = new TransientMap<string, NameQueue>();
   /** The requests that are not released, by request id. */
-  readonly #byId = new Map<string, MemoryRequest>();
+  readonly #byId = new TransientMap<string, MemoryRequest>();
   /** The shared holders. An exclusive holder is the first of its queue. */
-  readonly #byToken = new Map<bigint | undefined, MemoryRequest>();
+  readonly #byToken = new TransientMap<bigint | undefined, MemoryRequest>();
   readonly #watchers = new Map<string, Set<() => void>>();
   readonly #endings = new Map<string, Ending>();
   #lastToken = 0n;
@@ -255,7 +256,10 @@ export class MemorySpace {
   #assignToken(request: MemoryRequest, now: Instant): bigint {
     const clockToken = BigInt(Math.floor(now.wallMs * MICROS_PER_MS));
     this.#lastToken = clockToken > this.#lastToken ? clockToken : this.#lastToken + 1n;
-    if (request.mode === "shared") this.#byToken.set(this.#lastToken, request).delete(request.token);
+    if (request.mode === "shared") {
+      this.#byToken.delete(request.token);
+      this.#byToken.set(this.#lastToken, request);
+    }
     request.token = this.#lastToken;
     return request.token;
   }
