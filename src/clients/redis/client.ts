@@ -372,9 +372,8 @@ export class RedisClient {
     options: SendOptions,
     wait: Wait | undefined,
   ): Promise<unknown> {
-    const command: [string, ...string[]] = ["evalsha", script.sha, String(keys.length)];
-    for (const key of keys) command.push(this.#source.written(key));
-    for (const arg of args) command.push(arg);
+    const written = keys.map((key) => this.#source.written(key));
+    const command = ["evalsha", script.sha, String(keys.length)].concat(written, args) as [string, ...string[]];
     const operation = { command, key: keys[0], weight: keys.length, options, script, wait };
     if (!this.cluster) return this.#send(operation, "");
     const send = () => this.#send(operation, this.masterOf(keys[0]));

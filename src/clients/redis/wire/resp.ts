@@ -51,10 +51,21 @@ const MAX_DIGITS = 19;
 const INCOMPLETE = -1;
 const EMPTY = Buffer.alloc(0);
 
+/** What separates a short word from the previous one, by its length in bytes. */
+const SEPARATORS: readonly string[] = Array.from({ length: 128 }, (_, bytes) => separatorFor(bytes));
+
+function separatorFor(bytes: number): string {
+  return `\r\n$${bytes}\r\n`;
+}
+
+/** Each concatenation allocates more than most words are long, so there are only two per word. */
 export function encodeCommand(command: Command): string {
-  let text = `*${command.length}\r\n`;
-  for (const word of command) text += `$${Buffer.byteLength(word)}\r\n${word}\r\n`;
-  return text;
+  let text = `*${command.length}`;
+  for (const word of command) {
+    const bytes = Buffer.byteLength(word);
+    text += (SEPARATORS[bytes] ?? separatorFor(bytes)) + word;
+  }
+  return `${text}\r\n`;
 }
 
 /** Parses a stream of replies, however it is split into chunks. */
