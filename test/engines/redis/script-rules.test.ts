@@ -1,47 +1,15 @@
 /** The scripts on a real Redis with a fixed TIME: expiries, stored forms, wake-ups and the commands that they cost. */
 import assert from "node:assert/strict";
-import { after, before, test } from "node:test";
-import { startRedis } from "../../../servers/redis.ts";
+import { test } from "node:test";
 import { RedisClient } from "../../../src/clients/redis/client.ts";
 import { createScript } from "../../../src/clients/redis/script.ts";
-import { ArgumentEncoder } from "../../../src/engines/redis/arguments.ts";
 import { resolveOptions } from "../../../src/engines/redis/options.ts";
-import { loadScripts } from "../../../src/engines/redis/scripts.ts";
 import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { testBoundaries } from "../boundary-cases.ts";
-import { leaseRequest } from "../store-model.ts";
+import { advance, HARNESS, reset, scripts, server, stage, START_MS, TOKEN } from "./script-stage.ts";
 
-const START_MS = 1_000_500;
-const TOKEN = START_MS * 1_000;
-const REMEMBER_MS = 800_000;
 const shared = (limit, terms) => ({ mode: "shared", limit, ...terms });
-
-/** Takes the time from a key, and logs commands without binary values. The channel "dead" has no subscriber. */
-const HARNESS = `
-  local server, log = redis, {}
-  local function logged(run)
-    return function(command, key, ...)
-      if command == "TIME" then
-        local ms = server.call("GET", "holdfast:now")
-        return { math.floor(ms / 1000), ms % 1000 * 1000 }
-      end
-      local shown = command == "SET" and { string.sub(..., 1, 1), select(2, ...) } or { ... }
-      if command == "HSET" or command == "HDEL" or command == "RESTORE" then shown = {} end
-      log[#log + 1] = table.concat({ command, key, unpack(shown) }, " ")
-      if command == "PUBLISH" then return string.find(key, "dead") and 0 or 1 end
-      if key == "moving}" then return { err = "ERR Script attempted to access a non local key" } end
-      return run(command, key, ...)
-    end
-  end
-  local redis = { call = logged(server.call), pcall = logged(server.pcall), error_reply = server.error_reply }\n`;
-
-let server;
-before(async () => (server = await startRedis()));
-after(() => server.stop());
-
-const advance = (ms) => server.command("INCRBY", "holdfast:now", ms);
-const reset = () => server.command("FLUSHALL").then(() => advance(START_MS));
 
 testBoundaries(async (t) => {
   let nowMs = await reset();
@@ -57,33 +25,6 @@ testBoundaries(async (t) => {
   };
 });
 
-/** Operations on one key. Each resolves to its `reply`, all its commands, and those that write or publish. */
-function scripts(settings, key = "k") {
-  const loaded = loadScripts({ rememberMs: REMEMBER_MS, cluster: false, ...settings });
-  async function run(name, args, keys = [key]) {
-    const program = `${HARNESS}return { (function()\n${loaded[name].source}\nend)(), log }`;
-    const [reply, log] = await server.command("EVAL", program, keys.length, ...keys, ...args);
-    const writes = log.filter((line) => /^(SET \S+ \w|HSET|HDEL|DEL|PE|Z|RESTORE)/.test(line));
-    const published = log
-      .filter((line) => line.startsWith("PUBLISH"))
-      .map((line) => line.slice(8).replace(/\d{7,}/, ""));
-    return { reply, log, writes, published };
-  }
-  function encode(requestId, { channel = "me", ...terms } = {}) {
-    const client = { clientId: requestId, host: "h", pid: 1 };
-    const request = leaseRequest("x", { requestId, client, ttlMs: 1_000, pendingTtlMs: 1_000, ...terms });
-    return new ArgumentEncoder({ channel }, REMEMBER_MS).request(request);
-  }
-  return {
-    run,
-    encode,
-    request: (id, terms) => run("request", [encode(id, terms)]),
-    renew: (id, ttlMs = 1, channel = "me") => run("renew", [channel, id, ttlMs, ttlMs]),
-    release: (id, removal = "1", successor = "") => run("release", [`${id}\0${removal}\0${successor}\0me`]),
-  };
-}
-
-const stage = (...args) => reset().then(() => scripts(...args));
 const lua = (source) => server.command("EVAL", source, 0);
 const fields = async () => (await server.command("HKEYS", "k")).toSorted().join(" ");
 
@@ -107,7 +48,7 @@ test("a key outlives its longest lease or minimum hold by rememberMs, and is wri
     [() => renew("a"), "HSET k"],
     [() => renew("b", 105_000), "HSET k"],
     [() => renew("b", 105_001), "HSET k", "PEXPIRE k 1005001"],
-    [() => release("a", "0"), "HSET k", "HDEL k"],
+    [() => release("a", "0"), "SET k H PX 905001"],
     [() => release("b"), "SET k F PX 800000"],
     [() => release("b")],
   ]);
@@ -129,6 +70,9 @@ test("a protected key has no expiry while it is in use, and is listed in the ind
     [() => renew("c"), "PERSIST k", listed(1_000)],
     [() => release("c"), "HSET k", "HDEL k"],
     [() => release("b"), ...freed],
+    [() => scripts().request("d"), "SET k H PX 801000"],
+    [() => scripts().request("e"), "DEL k", "HSET k", "PEXPIRE k 901000"],
+    [() => release("d"), "SET k H", listed(1_000)],
   ]);
 });
 
@@ -181,6 +125,21 @@ test("a handoff reads only the requests that it changes", async () => {
   assert.equal(await fields(), "#holder b queue");
 });
 
+test("a hash becomes a string again only if that keeps its last token", async () => {
+  const { request, renew, release } = await stage();
+  const type = () => server.command("TYPE", "k");
+  await request("a", shared(2, { ttlMs: 9_000 }));
+  await request("b", shared(2));
+  await advance(1_000);
+  await renew("a");
+  assert.equal(await type(), "hash");
+  await request("c", { minHoldMs: 500 });
+  const token = Number((await release("a", "1", "c 7000")).reply.slice(1));
+  assert.deepEqual([await type(), (await renew("c")).reply], ["string", token]);
+  await release("c");
+  assert.match((await request("d")).reply, /^p500 /);
+});
+
 test("a release renews the named waiter only if it grants it, and never shortens its lease", async () => {
   const { request, renew, release } = await stage();
   for (const id of "abcde") await request(id, { ttlMs: 2_000, pendingTtlMs: 2_000 });
@@ -201,7 +160,7 @@ test("a release renews the named waiter only if it grants it, and never shortens
 
 test("the counters of a queue follow each change, and expired requests leave no field", async () => {
   const { request, renew, release } = await stage();
-  for (const [id, limit] of Object.entries({ a: 5, b: 4, c: 4, d: 5 }))
+  for (const [id, limit] of Object.entries({ a: 5, d: 5, b: 4, c: 4 }))
     await request(id, shared(limit, { minHoldMs: 500, ttlMs: 9_000 }));
   for (const id of "vw") await request(id);
   // Holders, their lowest limit, those at that limit, reservations, waiters, and whether all requests were read.
@@ -484,6 +443,16 @@ test("a grace period covers the next poll of a holder that polls, and a resent c
       assert.equal((await run("evict", [TOKEN, "me", graceMs, -5, requestId])).reply, 1);
     assert.equal((await run("inspect", ["me", "q"])).reply[0][3], expected);
   }
+});
+
+test("a resent eviction still finds its grace period after the evicted lease has expired", async () => {
+  const { run, request } = await stage();
+  await request("a");
+  for (let copy = 0; copy < 3; copy++) {
+    await run("evict", [TOKEN, "me", 5_000, -5, ""]);
+    await advance(1_000);
+  }
+  assert.equal((await run("inspect", ["me", "q"])).reply[0][3], "2000");
 });
 
 test("the release of a lone holder does not read the clock", async () => {

@@ -44,20 +44,6 @@ local now = time[1] * 1000000 + time[2]
 local callerChannel = string.match(ARGV[1], '%z.%z.-%z(.*)')
 -- include: queue
 
--- Renews the caller's next waiter if this run has granted it. The answer then replaces the wake-up.
-local function renewSuccessor(successor)
-  local id, ttl = string.match(successor, '^(%S+) (.+)')
-  for n, message in ipairs(callerWakeups) do
-    local token, grantedId = string.match(message, '^g(%d+) (.+)')
-    if token and grantedId == id and findRequest(id) then
-      table.remove(callerWakeups, n)
-      renewRequest(findRequest(id), tonumber(ttl))
-      return 'r' .. token
-    end
-  end
-  return 0
-end
-
 local answers = {}
 for n = 1, #KEYS do answers[n] = 0 end
 for _, other in ipairs(others) do
@@ -72,8 +58,13 @@ for _, other in ipairs(others) do
     keepsHold = request.token > 0 and keepsMinHold == '1' and request.since + request.minHold * 1000 > now
     if keepsHold then keepHold(request) end
   end
+  local successorId, successorTtl = string.match(successor, '^(%S+) (.+)')
+  queue.successorId = successorId
   bringUpToDate()
-  answers[n] = renewSuccessor(successor)
+  if queue.successor then
+    renewRequest(queue.successor, tonumber(successorTtl))
+    answers[n] = string.format('r%.0f', queue.successor.token)
+  end
   -- Last, so that it does not go to a waiter whose own lease has ended.
   if keepsHold or wasPending then wakeFirstWaiters() end
   saveAndWake()

@@ -117,7 +117,11 @@ local function grantWaiting()
     local request = chooseWaiter(first)
     grant(request)
     queue.hasStaleLimits = nil -- a grant removes a waiter, but not its weight
-    wake(request, string.format('g%.0f ', request.token) .. request.id)
+    if request.id == queue.successorId then
+      queue.successor = request -- release.lua reports this grant in its answer
+    else
+      wake(request, string.format('g%.0f ', request.token) .. request.id)
+    end
   end
   if queue.waiting < waitingBefore then wakeFirstWaiters() end
 end

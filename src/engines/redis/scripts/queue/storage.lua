@@ -286,8 +286,16 @@ local function protectKey()
   end
 end
 
-local function saveHolder()
-  local r = allRequests()[1]
+-- The only request of a queue, if a string can store it. A string has neither a last token of its own nor a position. The
+-- holder of a hash is not searched for, so in practice a hash becomes a string when its last waiter is granted.
+local function loneHolder()
+  if not queue.isHash then return allRequests()[1] end
+  local holder = queue.requests[queue.holderId]
+  return holder and holder.token == queue.lastToken and holder.position == 0 and holder
+end
+
+local function saveHolder(r)
+  queue.isHash = false
   local state = 'H' .. struct.pack('<dddddBc0', r.token, r.ends, r.since, r.minHold, r.limit, #r.id, r.id) .. r.client
   if state == queue.state then return end
   if IS_PROTECTED then return write('SET', state) end
@@ -298,10 +306,11 @@ end
 local function saveQueue()
   if queue.isReadOnly then return end
   if queue.hasSideKeys then call('DEL', queue.key .. ':d', queue.key .. ':q') end
-  if queue.waiting > 0 or queue.endedUntil > now or queue.holders > 1 or queue.isHash and queue.holders > 0 then
+  if queue.waiting > 0 or queue.endedUntil > now or queue.holders > 1 then
     saveHash()
   elseif queue.holders == 1 then
-    saveHolder()
+    local holder = loneHolder()
+    if holder then saveHolder(holder) else saveHash() end
   else
     local state = 'F' .. struct.pack('<d', queue.lastToken)
     if state == queue.state or queue.lastToken == 0 then return end
