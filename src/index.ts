@@ -87,7 +87,6 @@ export type { LockRequester, WaitUntilFreeOptions } from "./core/locks/recipes/w
 export type { LockInfo, QueryFilter, QueryResult } from "./core/locks/manager/query.ts";
 export type {
   AcquireOptions,
-  CloseOnSignalOptions,
   CloseOptions,
   ConnectOptions,
   DeadlockOptions,
@@ -97,6 +96,7 @@ export type {
   TryOptions,
   WeightOptions,
 } from "./core/locks/options.ts";
+export type { CloseOnSignalOptions } from "./core/locks/manager/signal-options.ts";
 export type {
   CronJobOptions,
   CronSchedule,

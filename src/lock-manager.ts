@@ -3,14 +3,8 @@ import type { Traits } from "./core/contract/engine.ts";
 import type { HeldLock } from "./core/locks/holds/held-lock.ts";
 import type { EvictOptions } from "./core/locks/lock-manager.ts";
 import type { QueryFilter, QueryResult } from "./core/locks/manager/query.ts";
-import type {
-  AcquireOptions,
-  CloseOnSignalOptions,
-  CloseOptions,
-  LeaseOptions,
-  RequestOptions,
-  TryOptions,
-} from "./core/locks/options.ts";
+import type { AcquireOptions, CloseOptions, LeaseOptions, RequestOptions, TryOptions } from "./core/locks/options.ts";
+import type { CloseOnSignalOptions } from "./core/locks/manager/signal-options.ts";
 import type { Election } from "./core/locks/recipes/election.ts";
 import type { LockSet } from "./core/locks/recipes/lock-set.ts";
 import type { Mutex, MutexOptions, RecipeOptions } from "./core/locks/recipes/named-lock.ts";
@@ -146,7 +140,8 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   detach<T>(callback: () => T): T;
   /**
    * Rejects pending requests with `ClosedError`, lets running callbacks finish, releases held locks and disconnects. The
-   * callbacks may still acquire other locks. A callback that awaits `close` while it holds its lock waits for all of
+   * callbacks may still acquire other locks. The lock of one that outlasts `finishMs` is not released: its signal
+   * aborts, and its lease is left to expire. A callback that awaits `close` while it holds its lock waits for all of
    * `finishMs`, and then loses the lock. A later call can shorten that time with its own `finishMs`; without one,
    * it waits for the shutdown in progress.
    * An unresponsive store adds at most a few seconds. Without `finishMs`, the whole shutdown ends within ten seconds.
@@ -155,7 +150,8 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /**
    * Shuts down gracefully on one of `signals`, by default SIGTERM or SIGINT; a second signal cuts `finishMs` short. The
    * signal then terminates the process, unless the program has its own listener for it. An unhandled `ClosedError` does
-   * not interrupt the shutdown.
+   * not interrupt the shutdown. An HTTP server passes `beforeClose`, so that accepted requests can still lock. A later
+   * call replaces the options.
    * @example
    * locks.closeOnSignal();
    */

@@ -10,12 +10,11 @@ const SHIP_PAID_ORDERS = `
   WHERE order_id NOT IN (SELECT order_id FROM shipments)`;
 const WRITE_REPORT = "INSERT INTO reports SELECT ?, count(*) FROM payments";
 
-/** Runs until `signal` aborts. Rejects only for a wrong configuration. */
+/** Runs until the shutdown. Rejects only for a wrong configuration. */
 export async function runBackgroundWork(
   locks: LockManager,
   database: Database,
   log: FastifyBaseLogger,
-  signal: AbortSignal,
 ): Promise<void> {
   async function pollPayments(term: HeldLock) {
     log.info("elected leader");
@@ -34,7 +33,6 @@ export async function runBackgroundWork(
       cron: process.env.REPORT_CRON ?? "* * * * *",
       timeZone: "UTC",
       onError: (error, tick) => log.error(error, `report ${tick.key} failed`),
-      signal,
     },
     async (lock, tick) => {
       await fencedTransaction(lock, database.fenced, (tx) =>
@@ -43,6 +41,8 @@ export async function runBackgroundWork(
       log.info(`wrote report ${tick.key}`);
     },
   );
+  // The shutdown ends the candidacy, so this signal never has to abort.
+  const { signal } = new AbortController();
   const shipping = locks.election("shipping").lead(pollPayments, { signal });
   await Promise.all([reports, shipping]);
 }

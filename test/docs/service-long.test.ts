@@ -51,7 +51,7 @@ for (const framework of ["express", "fastify"]) {
     await until(async () => (await send("GET")) === "refused", "the server to close");
     await busy.release();
     assert.equal(await response, 200);
-    assert.equal((await service.finished).code, 0, service.stderr);
+    assert.equal((await service.finished).signal, "SIGTERM", service.stderr);
     assert.deepEqual((await locks.query()).held, []);
   });
 }

@@ -115,7 +115,7 @@ test("requests that are waiting for their lock at SIGTERM finish", async (t) => 
   await busy.release();
   assert.deepEqual(await responses, ["paid", "paid", "paid"]);
   assert.deepEqual(await Promise.all(reusing), ["201 keep-alive", "201 close"]);
-  assert.deepEqual(await closed, [0, null]);
+  assert.deepEqual(await closed, [null, "SIGTERM"]);
 });
 
 test("with enableShutdownHooks, a locked method finishes after SIGTERM", async () => {

@@ -27,6 +27,10 @@ for (const [engine, work, entry, expected] of [
     const { signal, stdout, stderr } = await worker.catch((error) => error);
     assert.equal(signal, entry === "exit" ? undefined : "SIGTERM");
     assert.match(stdout + stderr, expected);
+    // The lease of work that outlasts the shutdown is left to expire, and the job counts as running until then.
+    const { held } = await locks.query({ name: "job" });
+    assert.equal(held.length, work === "throws" ? 0 : 1);
+    for (const { token } of held) await locks.evict("job", token, { graceMs: 0 });
     const { isFailed, lastRun } = await describeJob(locks, "job");
     assert.deepEqual([isFailed, typeof lastRun.durationMs], [true, "number"], "the run recorded its end");
   });

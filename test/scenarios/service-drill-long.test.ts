@@ -226,7 +226,7 @@ class Drill {
 
   /** The load balancer keeps sending requests until the process has exited. */
   async #stop(replica: Replica): Promise<void> {
-    assert.equal(await replica.stop("SIGTERM"), 0, replica.output.slice(-2_000));
+    assert.equal(await replica.stop("SIGTERM"), "SIGTERM", replica.output.slice(-2_000));
     this.traffic.replicas.delete(replica);
   }
 }

@@ -49,13 +49,13 @@ for (const signal of sample(["SIGTERM", "SIGINT", "SIGUSR2", "SIGHUP"] as const)
     const response = replica.pay(7);
     await eventually(30_000, "the request waits", async () => (await locks.query()).pending.length > 0);
     replica.process.kill(signal);
-    await eventually(20_000, "the leader has resigned", async () => !(await hasLeader()));
     // npm forwards a Ctrl-C that the process has already received.
     replica.process.kill(signal);
+    await eventually(20_000, "the leader has resigned", async () => !(await hasLeader()));
     await order.release();
 
     assert.equal(await response, 201);
-    assert.equal(await replica.exited, 0, replica.output);
+    assert.equal(await replica.exited, signal, replica.output);
     assert.deepEqual((await locks.query()).held, []);
   });
 }

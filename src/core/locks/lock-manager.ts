@@ -7,6 +7,7 @@ import { NotSupportedError } from "../../runtime/errors.ts";
 import { promiseTry } from "../../runtime/promise-try.ts";
 import { READ_BYTES } from "./manager/backlog.ts";
 import { closedForSignals, closeOnSignal } from "./manager/close-on-signal.ts";
+import { checkCloseOnSignal, type CloseOnSignalOptions } from "./manager/signal-options.ts";
 import type { Engine, Traits } from "../contract/engine.ts";
 import { type Election, QueueElection } from "./recipes/election.ts";
 import { readHandedOver } from "./holds/hand-over.ts";
@@ -24,7 +25,6 @@ import {
   ACQUIRE_OPTIONS,
   type AcquireOptions,
   callbackOf,
-  checkCloseOnSignal,
   checkFinish,
   checkGrace,
   checkLease,
@@ -33,7 +33,6 @@ import {
   checkOnDeadlock,
   checkStoreWait,
   checkWeight,
-  type CloseOnSignalOptions,
   type CloseOptions,
   type ConnectOptions,
   flag,

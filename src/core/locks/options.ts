@@ -109,15 +109,6 @@ export interface CloseOptions {
   finishMs?: number | undefined;
 }
 
-export interface CloseOnSignalOptions extends CloseOptions {
-  /**
-   * The signals that start the shutdown. Default: SIGTERM and SIGINT, which a list replaces. Add SIGUSR2 for nodemon, and
-   * SIGHUP for a terminal that is closed. A signal that the platform lacks is ignored. If several lock managers close on
-   * signals, a signal in any of their lists closes all of them.
-   */
-  signals?: readonly ("SIGTERM" | "SIGINT" | "SIGHUP" | "SIGUSR2" | "SIGQUIT" | "SIGBREAK")[] | undefined;
-}
-
 export interface RenewOptions {
   /**
    * The new lease length in milliseconds: 100 to 86,400,000, and at least twice `graceMs`. A failed renewal leaves the
@@ -173,7 +164,7 @@ export const REQUEST_OPTIONS: readonly string[] = [...ACQUIRE_OPTIONS, "ifAvaila
 
 const DEFAULT_TTL_MS = 30_000;
 const MIN_TTL_MS = 100;
-const MAX_TTL_MS = 86_400_000;
+export const MAX_TTL_MS = 86_400_000;
 
 /** Checks `name`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
 export function checkName(name: unknown): asserts name is string {
@@ -389,29 +380,6 @@ export function checkFinish(options: CloseOptions): number | undefined {
   return finishMs === undefined ? undefined : between("finishMs", finishMs, 0, MAX_TTL_MS);
 }
 
-/** The signals that request termination and can be caught. Node reserves SIGUSR1 for its debugger. */
-const SHUTDOWN_SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR2", "SIGQUIT", "SIGBREAK"];
-
-export interface ResolvedCloseOnSignal {
-  readonly finishMs: number | undefined;
-  readonly signals: readonly NodeJS.Signals[];
-}
-
-export function checkCloseOnSignal(options: CloseOnSignalOptions): ResolvedCloseOnSignal {
-  checkObject(options, ["finishMs", "signals"]);
-  const { finishMs, signals = ["SIGTERM", "SIGINT"] } = options ?? {};
-  if (!Array.isArray(signals)) {
-    throw new TypeError(`signals must be an array, such as ["SIGTERM", "SIGINT"]; received ${describe(signals)}`);
-  }
-  if (signals.length === 0) throw new RangeError("signals must not be empty. Omit it for SIGTERM and SIGINT.");
-  for (const signal of signals) {
-    if (SHUTDOWN_SIGNALS.includes(signal)) continue;
-    const received = typeof signal === "string" ? JSON.stringify(signal.slice(0, 40)) : describe(signal);
-    throw new RangeError(`signals may contain only ${SHUTDOWN_SIGNALS.join(", ")}; received ${received}`);
-  }
-  return { finishMs: checkFinish({ finishMs }), signals: [...signals] };
-}
-
 export function checkOnDeadlock(policy: unknown): DeadlockOptions["onDeadlock"] {
   if (policy === undefined || policy === "warn" || policy === "reject") return policy;
   throw new TypeError(`onDeadlock must be "warn" or "reject"`);
@@ -444,7 +412,7 @@ function firstGiven(given: number | undefined, usual: number | undefined, otherw
   return usual === undefined ? otherwise : usual;
 }
 
-function between(option: string, value: unknown, least: number, most: number): number {
+export function between(option: string, value: unknown, least: number, most: number): number {
   if (typeof value !== "number") {
     throw new TypeError(`${option} must be a number of milliseconds; received ${describe(value)}`);
   }

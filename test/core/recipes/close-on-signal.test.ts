@@ -150,3 +150,35 @@ test("an unhandled ClosedError does not cut off running work, but any other erro
   assert.deepEqual(interrupted, { code: null, signal: "SIGTERM", lines: ["begin", ...BOTH] });
   assert.deepEqual(await run(["throws"], ["SIGTERM"]), { code: 1, signal: null, lines: ["begin", "begin"] });
 });
+
+test("beforeClose runs after schedules and elections, while all managers grant", { concurrency: 2 }, async (t) => {
+  requireFacility("posix");
+  const failed = "the shutdown continues, although beforeClose failed:";
+  const behaviors = {
+    finishes: [],
+    rejects: [`${failed} no server`],
+    hangs: [`${failed} it did not finish within hookTimeoutMs (200 ms)`],
+    "is hurried": [],
+  };
+  const check = async (behavior, warnings) => {
+    const program = spawn(process.execPath, [
+      ...NODE_OPTIONS,
+      join(import.meta.dirname, "hooked-program.ts"),
+      behavior,
+    ]);
+    const [output, [, signal]] = await Promise.all([program.stdout.toArray(), once(program, "close")]);
+    const lines = output.join("").trim().split("\n");
+    assert.deepEqual({ signal, lines }, { signal: "SIGTERM", lines: ["locked", ...warnings, "closed: true"] });
+  };
+  await Promise.all(
+    Object.entries(behaviors).map(([name, warnings]) => t.test(`it ${name}`, () => check(name, warnings))),
+  );
+});
+
+test("a hook must be a function, and its timeout a duration", async () => {
+  const locks = await connect("memory:");
+  assert.throws(() => locks.closeOnSignal({ beforeClose: Promise.resolve() }), /beforeClose must be a function/);
+  assert.throws(() => locks.closeOnSignal({ afterClose: null }), /afterClose must be a function/);
+  assert.throws(() => locks.closeOnSignal({ hookTimeoutMs: -1 }), /hookTimeoutMs must be between/);
+  await locks.close();
+});

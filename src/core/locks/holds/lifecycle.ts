@@ -32,6 +32,7 @@ export class Lifecycle {
   readonly #onClosed: () => void;
   readonly #closing = new AbortController();
   readonly #stopping = new AbortController();
+  readonly #resigning = new AbortController();
   readonly #lastWork = new Set<Promise<unknown>>();
   /** One for each call that has begun a shutdown. They end together, with the first of them. */
   readonly #drains = new Set<Drain>();
@@ -55,9 +56,14 @@ export class Lifecycle {
     return this.#closing.signal;
   }
 
-  /** Aborts when `close` is called, or earlier when a framework begins to drain the manager. */
+  /** Aborts when `close` is called, or earlier at `drain` or `endBackgroundWork`. */
   get stopping(): AbortSignal {
     return this.#stopping.signal;
+  }
+
+  /** Aborts at `endBackgroundWork`, and withdraws every candidate. */
+  get resigning(): AbortSignal {
+    return this.#resigning.signal;
   }
 
   get isClosed(): boolean {
@@ -132,6 +138,15 @@ export class Lifecycle {
     const remove = (): void => void this.#lastWork.delete(work);
     this.#lastWork.add(work);
     work.then(remove, remove);
+  }
+
+  /** Ends schedules and elections, which nothing else would end, while other requests are still granted. */
+  endBackgroundWork(): void {
+    const reason = new ClosedError("this lock manager is about to close, and has ended its schedules and elections");
+    this.#isGraceful = true;
+    this.#stopping.abort(reason);
+    this.#resigning.abort(reason);
+    for (const hold of this.#keeper.holds) if (hold.isElection) hold.giveNotice();
   }
 
   /**

@@ -3,17 +3,30 @@
  * unless the program listens to it as well: then the program decides. See internals/design/core.md.
  */
 import { constants } from "node:os";
-import { causeChain } from "../../../runtime/abort.ts";
+import { causeChain, unlessAborted } from "../../../runtime/abort.ts";
 import { nextTick, systemClock, yieldToEventLoop } from "../../../runtime/clock.ts";
 import { detached } from "../../../runtime/context.ts";
-import { ClosedError } from "../../../runtime/errors.ts";
-import { warnAtExit } from "../../../runtime/warning.ts";
+import { ClosedError, printable } from "../../../runtime/errors.ts";
+import { withTimeout } from "../../../runtime/timeouts.ts";
+import { warn, warnAtExit } from "../../../runtime/warning.ts";
 import { closedInstead } from "../holds/hold.ts";
 import { internals } from "./internals.ts";
-import type { CloseOptions, ResolvedCloseOnSignal } from "../options.ts";
+import { type CloseOptions, describe } from "../options.ts";
+import type { ResolvedCloseOnSignal } from "./signal-options.ts";
 
 interface Closable {
   close(options?: CloseOptions): Promise<void>;
+}
+
+interface Shutdown {
+  /** Monotonic. */
+  readonly sinceMs: number;
+  /** The signal to raise again afterwards, if any. */
+  endsWith: NodeJS.Signals | undefined;
+  /** Aborts at a second signal. */
+  readonly hurry: AbortController;
+  /** Whether the shutdown continues after the managers have closed. */
+  readonly hasHooks: boolean;
 }
 
 /** Marks the listener of every copy of this module: a program may have loaded several. */
@@ -24,8 +37,7 @@ const SAME_SIGNAL_MS = 500;
 const managers = new Map<Closable, ResolvedCloseOnSignal>();
 /** The signals that have our listener. */
 const listening = new Set<NodeJS.Signals>();
-/** Set during shutdown: its monotonic start time, and the signal to raise again afterwards, if any. */
-let closing: { readonly sinceMs: number; endsWith: NodeJS.Signals | undefined } | undefined;
+let closing: Shutdown | undefined;
 
 /** Registers `manager` to be closed with `options` on a signal. */
 export function closeOnSignal(manager: Closable, options: ResolvedCloseOnSignal): void {
@@ -36,8 +48,8 @@ export function closeOnSignal(manager: Closable, options: ResolvedCloseOnSignal)
 /** Unregisters a closed manager, and removes the listeners that only it needed. */
 export function closedForSignals(manager: Closable): void {
   if (!managers.delete(manager)) return;
-  // Without its listener, a repeated signal would end the process while other managers are still closing.
-  if (closing === undefined || managers.size === 0) listenTo(registeredSignals());
+  // Without its listener, a repeated signal would end the process while other managers or hooks are still running.
+  if (closing === undefined || (managers.size === 0 && !closing.hasHooks)) listenTo(registeredSignals());
 }
 
 function registeredSignals(): NodeJS.Signals[] {
@@ -64,21 +76,56 @@ const onSignal = Object.assign(
     const nowMs = systemClock.monotonicMs();
     const endsWith = isHandledByOthers(signal) ? undefined : signal;
     if (closing === undefined) {
-      closing = { sinceMs: nowMs, endsWith };
+      const hasHooks = [...managers.values()].some(({ beforeClose, afterClose }) => beforeClose ?? afterClose);
+      const hurry = new AbortController();
+      closing = { sinceMs: nowMs, endsWith, hurry, hasHooks };
       process.prependListener("uncaughtException", onUncaught);
       if (endsWith === undefined) process.on("exit", onExit);
-      const all = [...managers].map(([manager, { finishMs }]) => detached(() => manager.close({ finishMs })));
       // A call that failed during the shutdown settles after its release, and the program must still see its error.
-      void Promise.allSettled(all).then(yieldToEventLoop).then(allClosed);
+      void detached(() => shutDown(hurry.signal))
+        .then(yieldToEventLoop)
+        .then(allClosed);
       return;
     }
     // Another listener may have been removed since the first signal, to restore the default action.
     closing.endsWith ??= endsWith;
     if (nowMs - closing.sinceMs < SAME_SIGNAL_MS) return;
+    closing.hurry.abort();
     for (const manager of managers.keys()) void manager.close({ finishMs: 0 });
   },
   { [OURS]: true },
 );
+
+/** The managers take each step together, because a request that one hook awaits may use any of them. Never rejects. */
+async function shutDown(hurry: AbortSignal): Promise<void> {
+  const all = [...managers];
+  if (all.some(([, { beforeClose }]) => beforeClose !== undefined)) {
+    for (const [manager] of all) internals.ofManager(manager)?.lifecycle.endBackgroundWork();
+    await Promise.all(all.map(([, options]) => runHook("beforeClose", options, hurry)));
+  }
+  await Promise.allSettled(all.map(([manager, { finishMs }]) => manager.close({ finishMs })));
+  await Promise.all(all.map(([, options]) => runHook("afterClose", options, undefined)));
+}
+
+/** Resolves when the hook has settled, its time has ended, or `hurry` aborts. */
+async function runHook(
+  name: "beforeClose" | "afterClose",
+  { [name]: hook, hookTimeoutMs }: ResolvedCloseOnSignal,
+  hurry: AbortSignal | undefined,
+): Promise<void> {
+  if (hook === undefined) return;
+  const alive = systemClock.stayAlive();
+  const overdue = (): Error => new Error(`it did not finish within hookTimeoutMs (${hookTimeoutMs} ms)`);
+  try {
+    await withTimeout(systemClock, hookTimeoutMs, unlessAborted(Promise.resolve(hook()), hurry), overdue);
+  } catch (error) {
+    if (hurry?.aborted) return;
+    const text = error instanceof Error ? error.message : describe(error);
+    warn("HOLDFAST_SHUTDOWN_HOOK", printable(`the shutdown continues, although ${name} failed: ${text}`));
+  } finally {
+    alive.cancel();
+  }
+}
 
 /**
  * Closing rejects every waiting request, and the work that it interrupts. If the program does not handle one of those
@@ -112,8 +159,8 @@ function allClosed(): void {
   process.off("uncaughtException", onUncaught);
   const signal = closing?.endsWith;
   closing = undefined;
+  listenTo(signal === undefined ? registeredSignals() : []);
   if (signal === undefined) return;
-  listenTo([]);
   // Another copy of this module is still closing, and will raise the signal.
   if (process.listeners(signal).some(isOurs)) return;
   if (!canRaise(signal)) process.exit(128 + constants.signals[signal]);

@@ -147,7 +147,8 @@ export class QueueElection implements Election {
       // A loss means that the term ended before it was delivered.
       allows: (error) => !isEnd(error) && (isRetryable(error) || error instanceof LockLostError),
       pause: (ms) => {
-        const backOff = (): Promise<void> => keeper.during(pause(clock, ms, signal, lifecycle.closing));
+        const backOff = (): Promise<void> =>
+          keeper.during(pause(clock, ms, signal, lifecycle.resigning, lifecycle.closing));
         const event = { name: this.#name, engine: keeper.engine.traits.engine };
         return backingOff.hasSubscribers ? backingOff.tracePromise(backOff, event) : backOff();
       },
@@ -221,7 +222,9 @@ export class QueueElection implements Election {
       if (problem !== undefined) throw new ConfigError(problem);
     }
     const resolved = this.#requests.check(this.#name, { signal, storeWaitMs }, this.#defaults);
-    return { ...resolved, isElection: true, value };
+    const { lifecycle } = this.#requests;
+    const withdrawal = AbortSignal.any([lifecycle.resigning, ...(signal ? [signal] : [])]);
+    return { ...resolved, isElection: true, value, signal: withdrawal };
   }
 }
 
