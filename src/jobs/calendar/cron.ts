@@ -24,6 +24,8 @@ export type Ticks = (atMs: number, options?: { readonly isExact: boolean }) => T
 
 const MAX_EXPRESSION_LENGTH = 256;
 const MAX_CACHED_SCHEDULES = 10_000;
+/** A run looks at the periods on both sides of its own. */
+const MAX_CACHED_TICKS = 4;
 /** February 29 can take 40 years to fall on the same weekday again. */
 const MAX_SEARCH_DAYS = 40 * 366;
 /** `sloppyRanges` allows `5/15`, which Kubernetes and Quartz accept. */
@@ -95,19 +97,24 @@ function compile(croner: Croner, expression: string, timeZone: string): Ticks {
   // Refuses an invalid expression before its first use.
   parse(croner, inMonthOf(31, translate(expression)), expression);
   const toLocal = localClock(timeZone);
-  const between = (ms: number): [startMs: number, endMs: number] => {
+  // Parsing and the parser's time zone conversions cost more than the rest of an attempt.
+  const recent: Tick[] = [];
+  const tickAt = (ms: number): Tick => {
+    const known = recent.find(({ startMs, endMs }) => ms >= startMs && ms < endMs);
+    if (known !== undefined) return known;
     // Not kept between periods, because each of the parser's patterns has a table of years that takes 80 kB.
     const search = tickSearch(croner, expression, timeZone);
     const endMs = search(Math.floor(ms / 1_000) * 1_000, 1);
-    return [search(endMs, -1), endMs];
+    const startMs = search(endMs, -1);
+    const tick = { key: withOffset(startMs, toLocal(startMs)), startMs, endMs };
+    if (recent.unshift(tick) > MAX_CACHED_TICKS) recent.pop();
+    return tick;
   };
-  // The parser's time zone conversions cost more than the rest of an attempt.
-  let [startMs, endMs] = [0, 0];
   return (atMs, options) => {
-    if (atMs < startMs || atMs >= endMs) [startMs, endMs] = between(atMs);
-    const isEarly = endMs - atMs <= earlyToleranceMs(endMs - startMs);
-    if (isEarly && !options?.isExact) [startMs, endMs] = between(endMs);
-    return { key: withOffset(startMs, toLocal(startMs)), startMs, endMs };
+    const tick = tickAt(atMs);
+    const isEarly = tick.endMs - atMs <= earlyToleranceMs(tick.endMs - tick.startMs);
+    // A copy, because the callbacks of all jobs with this expression receive it.
+    return { ...(isEarly && !options?.isExact ? tickAt(tick.endMs) : tick) };
   };
 }
 
