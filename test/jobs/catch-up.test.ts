@@ -70,7 +70,8 @@ test("a loss while the tick waits for the job's lock ends the catch-up", async (
   const held = await (await join()).locks.acquire("job");
   const { engine } = await start();
   await clock.advance(MINUTE);
-  engine.intactMs = async () => 1_000;
+  const lostAtMs = clock.monotonicMs() - 1_000;
+  engine.intactMs = async () => clock.monotonicMs() - lostAtMs;
   await held.release();
   await clock.advance(MINUTE);
   assert.deepEqual([runs, messages.length], [[], 1]);

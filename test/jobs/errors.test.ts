@@ -95,6 +95,15 @@ test("the arguments are also omitted from a report of execa, or a copied one", a
   }
 });
 
+test("a thrown value is described without calling its getters", async () => {
+  const value = {
+    get body() {
+      throw new Error("already read");
+    },
+  };
+  assert.equal(await storedMessage(() => Promise.reject(value)), "{ body: [Getter] }");
+});
+
 test("the arguments are omitted from a thrown value that is no error", async () => {
   const message = "Command failed: mysqldump -pSECRET \\\n--key SECRET\ndenied";
   for (const value of [

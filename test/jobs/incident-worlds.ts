@@ -1,8 +1,10 @@
 /** The stores and clocks on which an incident is played. */
 import { setTimeout as delay } from "node:timers/promises";
 import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
-import { JOB_RECORD_PREFIX, TRIGGER_LOG } from "../../src/core/contract/markers.ts";
+import { JOB_RECORD_PREFIX, MAX_MARKER_TTL_MS, TRIGGER_LOG } from "../../src/core/contract/markers.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
+import { markersOf } from "../../src/jobs/records/hold-markers.ts";
+import { findJob } from "../../src/jobs/wrappers.ts";
 import { sleep, systemClock } from "../../src/runtime/clock.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 import { track } from "../core/unreliable-store.ts";
@@ -24,7 +26,7 @@ export function memoryWorld(seed: number) {
   const space = new MemorySpace();
   const admin = new RELEASES.current.MemoryStore(space, clock);
   let flushedAtMs = -Infinity;
-  return {
+  const world = {
     clock,
     periodMs: 7_200_000,
     /** The second has its ticks halfway between those of the first. */
@@ -49,12 +51,30 @@ export function memoryWorld(seed: number) {
       );
       await Promise.all(records.map(([name, token]) => admin.evict(name, token)));
     },
+    /** Resolves to a function that brings the present records back, as a restart of Redis does. */
+    async snapshot() {
+      const markers = markersOf((await findJob(await world.open(RELEASES.current), "job")).requests.engine);
+      const names = (await Array.fromAsync(admin.names(JOB_RECORD_PREFIX))).filter((name) => name !== TRIGGER_LOG);
+      const saved = await Promise.all(names.map(async (name) => [name, await markers.get(name)]));
+      return async () => {
+        await world.flush({ spares: (name) => name === TRIGGER_LOG });
+        for (const [name, { client }] of saved) await markers.set(name, MAX_MARKER_TTL_MS, client);
+        // The connection is new, and so are the notifications.
+        const log = await markers.get(TRIGGER_LOG);
+        await markers.delete(TRIGGER_LOG);
+        await markers.set(TRIGGER_LOG, MAX_MARKER_TTL_MS, log.client);
+      };
+    },
     /** No timer fires and no command is sent once `replica.hasExited` is set. */
     async open(release, replica = { skewMs: 0, latencyMs: 0 }) {
       const host = {
         monotonicMs: () => clock.monotonicMs(),
         wallMs: () => clock.wallMs() + replica.skewMs,
-        after: (delayMs, run) => clock.after(delayMs, () => replica.hasExited || run()),
+        // A process that is suspended for its last half minute before `wakesAtMs`.
+        after(delayMs, run) {
+          const lateMs = replica.wakesAtMs - clock.wallMs() - delayMs;
+          return clock.after(delayMs + (lateMs > 0 && lateMs <= 30_000 ? lateMs : 0), () => replica.hasExited || run());
+        },
         stayAlive: () => clock.stayAlive(),
         random: () => clock.random(),
         randomBytes: (size) => clock.randomBytes(size),
@@ -84,6 +104,7 @@ export function memoryWorld(seed: number) {
     },
     crash() {},
   };
+  return world;
 }
 
 /** A process cannot die here, so a crash is a shutdown that does not wait for its run. */

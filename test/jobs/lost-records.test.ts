@@ -25,14 +25,58 @@ test("a flush just after a run neither repeats the tick nor reports it as missed
   }
 });
 
-test("flushes delay a tick once at most, and only if they come with it", async () => {
+test("without a poll early in the period, a flush just after a run does not repeat the tick either", async () => {
+  for (const options of [
+    { triggerPollMs: 0, skewMs: -2_000 },
+    { cron: "0,5 0 3 * * *", skewMs: -300 },
+    { cron: "0,1 0 3 * * *", skewMs: -50 },
+  ]) {
+    const { world, runs, errors, start, until } = await createService();
+    const { skewMs, ...others } = options;
+    await until("04T02:59:01");
+    await start({ ...others, host: { isRemote: true } });
+    await start({ ...others, host: { isRemote: true, skewMs } });
+    await until("04T03:00:00.010");
+    await world.flush();
+    await until("04T03:01");
+    assert.deepEqual([runs.length, errors], [options.cron ? 2 : 1, []], JSON.stringify(options));
+  }
+});
+
+test("a tick whose claim no replica would restore in time is reported, and runs only with retryFailed", async () => {
+  for (const { flushedAt, arrivedAt, ...options } of [
+    { triggerPollMs: 0, flushedAt: "03:00:20", arrivedAt: "03:00:30" },
+    { cron: "0,30 0 3 * * *", flushedAt: "03:00:01", arrivedAt: "03:00:25" },
+  ]) {
+    for (const retryFailed of [false, true]) {
+      const { world, runs, errors, start, until } = await createService();
+      await until("04T02:59");
+      await start({ ...options, retryFailed, host: { wakesAtMs: Date.parse(`2027-01-04T${arrivedAt}Z`) } });
+      await until(`04T${flushedAt}`);
+      await world.flush();
+      await until(options.cron ? "04T03:00:29" : "04T03:01");
+      const expected = retryFailed ? [["01-04"], []] : [[], ["MISSED_TICK"]];
+      assert.deepEqual([runs, errors.map(({ code }) => code)], expected, JSON.stringify(options));
+    }
+  }
+});
+
+test("without polls, a tick that waits for a run still starts if that run flushes the store", async () => {
+  const { world, runs, errors, start, until } = await createService();
+  await start({ triggerPollMs: 0, cron: "0,10 3 * * *" }, async () => {
+    if (runs.length === 1) await sleep(world.clock, 15 * MINUTE).then(() => world.flush());
+  });
+  await until("04T04:00");
+  assert.deepEqual([runs.length, errors], [2, []]);
+});
+
+test("a flush delays only a tick that it comes with, and so does each further flush", async () => {
   for (const [options, flushes, expected] of [
     [{}, ["02:59:54"], "03:00:00"],
-    [{}, ["02:59:59"], "03:00:06"],
-    [{}, ["02:59:59", "03:00:05"], "03:00:06"],
-    [{ triggerPollMs: 0 }, ["02:59:59"], "03:00:00"],
-    [{ cron: "0,6 0 3 * * *" }, ["02:59:59.9"], "03:00:05"],
-    [{ cron: "0,5 0 3 * * *" }, ["02:59:59.9"], "03:00:00"],
+    [{}, ["02:59:59"], "03:00:07"],
+    [{}, ["02:59:59", "03:00:05"], "03:00:14"],
+    [{ triggerPollMs: 0 }, ["02:59:59"], "03:00:17"],
+    [{ cron: "0,5 0 3 * * *" }, ["02:59:59.9"], "03:00:03"],
   ]) {
     const { world, errors, start, until } = await createService();
     const times = [];
@@ -101,18 +145,41 @@ test("a resumption that finds no pause neither excuses a tick nor ends a later p
   assert.deepEqual(runs, ["01-04"]);
 });
 
-test("a flush does not bring back a pause that the previous release has ended", async () => {
-  const { world, operator, start, until } = await createService();
-  await until("04T02:59");
-  await start({ host: { isRemote: true } });
-  await until("04T03:01");
+test("without polls, a restored pause may have ended, so the first tick that it stops is reported", async () => {
+  const { world, operator, runs, errors, start, until } = await createService();
+  await start({ triggerPollMs: 0 });
   await pauseJob(operator, "job");
-  await world.advance(MINUTE);
-  await RELEASES.previous.resumeJob(await world.open(RELEASES.previous), "job");
-  await world.advance(6_000);
+  await until("04T04:00");
+  await resumeJob(operator, "job");
   await world.flush();
-  await world.advance(MINUTE);
-  assert.equal((await describeJob(operator, "job")).isPaused, false);
+  await until("06T04:00");
+  assert.deepEqual([runs, errors.map(({ first }) => first)], [[], ["2027-01-05T03:00:00Z"]]);
+  assert.match(errors[0].message, /restored the pause.*holdfast resume/);
+  await resumeJob(operator, "job");
+  await until("07T04:00");
+  assert.deepEqual([runs, errors.length], [["01-07"], 1]);
+});
+
+test("after a restart from an older snapshot, no tick that ran is missed, overdue or dead", async () => {
+  // The second snapshot has a run in progress, and the third has that of the last tick.
+  for (const snapshotAt of ["04T04:00", "04T03:00:01", "06T03:00:01"]) {
+    for (const triggerPollMs of [undefined, 0]) {
+      const { world, operator, runs, errors, start, until } = await createService();
+      await start({ triggerPollMs }, () => sleep(world.clock, 2_000));
+      await until(snapshotAt);
+      const restart = await world.snapshot();
+      await until("06T03:30");
+      await world.finish(restart());
+      await world.advance(MINUTE);
+      if (triggerPollMs !== 0) {
+        const { isOverdue, isFailed } = await describeJob(operator, "job");
+        assert.deepEqual([isOverdue, isFailed], [false, false], snapshotAt);
+        await start();
+      }
+      await until("07T04:00");
+      assert.deepEqual([runs, errors], [["01-04", "01-05", "01-06", "01-07"], []], snapshotAt);
+    }
+  }
 });
 
 test("a claim is restored after a restart from a snapshot that has the trigger log", async () => {

@@ -1,5 +1,6 @@
 /** The cost of many jobs that start together or share a tick. */
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -39,6 +40,7 @@ for (const [kind, scheduleOf] of Object.entries({
 
 const JOBS = 300;
 const LANES = 256;
+const tenant = new AsyncLocalStorage();
 
 /** Schedules `JOBS` jobs, and stops a millisecond before their tick. */
 async function beforeSharedTick(work) {
@@ -48,16 +50,21 @@ async function beforeSharedTick(work) {
   const report = ({ message }) => reports.push(message);
   const stops = Array.from({ length: JOBS }, () => new AbortController());
   const schedules = stops.map(({ signal }, n) =>
-    track(scheduleJob(locks, `job ${n}`, { cron: "* * * * *", signal, onError: report, onWarning: report }, work)),
+    tenant.run(`job ${n}`, () =>
+      track(scheduleJob(locks, `job ${n}`, { cron: "* * * * *", signal, onError: report, onWarning: report }, work)),
+    ),
   );
   await clock.advance(MINUTE - 1);
   link.calls.length = 0;
   return { clock, link, reports, stops, schedules };
 }
 
-test("a shared tick bounds the steps before the callbacks, and not the callbacks", async () => {
+test("a shared tick bounds the steps before the callbacks, and not the callbacks, which keep their context", async () => {
   let started = 0;
-  const { clock, link, reports } = await beforeSharedTick(() => (started++, new Promise(() => {})));
+  const { clock, link, reports } = await beforeSharedTick(({ name }) => {
+    if (tenant.getStore() === name) started++;
+    return new Promise(() => {});
+  });
   link.latencyMs = 10;
   await clock.advance(5);
   assert.equal(new Set(link.calls.map(([, name]) => /job \d+/.exec(name)?.[0]).filter(Boolean)).size, LANES);

@@ -319,7 +319,10 @@ test("a tick reaches its callback or onError, at whichever step a shutdown meets
     await clock.advance(MINUTE);
     await start({ catchUpMs: 0, onWarning() {} });
     await clock.advance(MINUTE);
-    assert.ok(runs.length + reports.length > 0, `the tick was lost by a shutdown after ${delayMs} ms`);
+    assert.ok(
+      runs.length > 0 || reports.includes("MISSED_TICK"),
+      `the tick was lost by a shutdown after ${delayMs} ms`,
+    );
   }
 });
 
@@ -328,6 +331,8 @@ test("whichever schedule remains after a deploy, no tick of the other is missed 
   for (const [before, after, overlapEnd, isRolledBack, checkedAt] of [
     [frequent, nightly, "04T02:01", false, "04T02:45"],
     [frequent, nightly, "04T02:01", true, "04T03:45"],
+    [nightly, frequent, "04T03:01", false, "04T03:07"],
+    [nightly, frequent, "04T03:01", true, "05T03:45"],
     [nightly, "5-59/10 * * * *", "04T03:01", false, "04T03:07"],
     [nightly, "5-59/10 * * * *", "04T03:01", true, "04T03:45"],
   ]) {

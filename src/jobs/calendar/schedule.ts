@@ -80,9 +80,13 @@ function checkTicks(cron: unknown, timeZone: string | undefined, nowMs: number):
 export async function occurrenceAt(schedule: Schedule, atMs: number): Promise<Occurrence> {
   if (schedule.cron === undefined) return windowOccurrence(schedule, atMs);
   const period = (await loadTicks(schedule))(atMs);
-  const { startMs, endMs } = period;
-  const id = `cron@${new Date(startMs).toISOString().slice(0, 19)}Z`;
-  return { schedule, period, atMs, id, lengthMs: endMs - startMs };
+  return { schedule, period, atMs, id: idOf(schedule, period), lengthMs: period.endMs - period.startMs };
+}
+
+/** See `Occurrence.id`. */
+export function idOf(schedule: Schedule, { key, startMs }: JobPeriod): string {
+  if (schedule.cron !== undefined) return `cron@${new Date(Number(startMs)).toISOString().slice(0, 19)}Z`;
+  return schedule.runKey === undefined ? `${schedule.length}@${key}` : `#${schedule.runKey}`;
 }
 
 /** The ticks of an expression, or the starts of the windows of a schedule without a run key. Rejects with `ConfigError`. */
@@ -92,8 +96,7 @@ export async function ticksOf(schedule: Schedule): Promise<Ticks> {
 
 export function windowOccurrence(schedule: WindowSchedule, atMs: number): Occurrence {
   const period = windowAt(schedule, atMs);
-  const id = schedule.runKey === undefined ? `${schedule.length}@${period.key}` : `#${schedule.runKey}`;
-  return { schedule, period, atMs, id, lengthMs: maxLengthMs(schedule) };
+  return { schedule, period, atMs, id: idOf(schedule, period), lengthMs: maxLengthMs(schedule) };
 }
 
 /**

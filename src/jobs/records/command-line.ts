@@ -7,7 +7,7 @@ const REPORT =
   /(Command(?:'s \w+)? (?:failed(?: with (?:exit code \d+|E[A-Z\d_]+))?|timed out after \d+ milliseconds|was [^:\n]{1,100}): )(.*)/g;
 /** A shell command can also begin with an assignment, such as that of a password. */
 const PROGRAM = /^[\w./\\:@+~-]+(?=\s|$)/;
-const COMMAND_KEYS = new Set(["cmd", "command", "escapedCommand"]);
+const COMMAND_KEYS = ["cmd", "command", "escapedCommand"];
 
 interface ChildError {
   readonly message?: unknown;
@@ -38,9 +38,10 @@ export function withoutArguments(message: string, error?: unknown): string {
 /** For a thrown value that is no error, such as a copy of the properties of one. */
 export function withoutCommands(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
-  const commands = Object.entries(value).flatMap(([key, field]: [string, unknown]) =>
-    COMMAND_KEYS.has(key) && typeof field === "string" ? [[key, programOf(field)]] : [],
-  );
+  const commands = COMMAND_KEYS.flatMap((key) => {
+    const field: unknown = Object.getOwnPropertyDescriptor(value, key)?.value;
+    return typeof field === "string" ? [[key, programOf(field)]] : [];
+  });
   return commands.length === 0 ? value : { ...value, ...Object.fromEntries(commands) };
 }
 

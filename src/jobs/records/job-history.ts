@@ -2,12 +2,14 @@
 import type { Traits } from "../../core/contract/engine.ts";
 import { MAX_MARKER_TTL_MS } from "../../core/contract/markers.ts";
 import { earlierRunsAfter, type RecentRuns, type StoredRun } from "./recent-runs.ts";
+import type { Tick } from "../calendar/cron.ts";
 import type { Occurrence, Schedule } from "../calendar/schedule.ts";
 import { DAY_MS } from "../calendar/time-zone.ts";
 
 const MIN_RETENTION_MS = 90 * DAY_MS;
 /** More shutdowns than a rolling restart causes during one job. */
 const MAX_STOPS = 10;
+const UNKNOWN_CLIENT = { label: "unknown", host: "unknown", pid: 0 };
 
 /** Stored as JSON. Later releases may add fields. Times are from the clock of the host that ran the job. */
 export interface JobHistory extends RecentRuns {
@@ -181,6 +183,31 @@ export function afterEnd(
     latest,
     lastSuccessMs: isSuccess ? run.startMs + end.durationMs : lastSuccessMs,
   };
+}
+
+/**
+ * Enters a claimed tick whose start or success the history has lost, and returns any other history as it is. The earlier
+ * ticks are then no longer owed: the run of this one has reported those that were missed.
+ */
+export function withClaim(history: JobHistory, id: string, tick: Tick, outcome: Latest["outcome"]): JobHistory {
+  const { latest, run, scheduledMs = Infinity } = history;
+  const { key, startMs, endMs } = tick;
+  const lastSuccessMs = outcome === "succeeded" ? startMs : history.lastSuccessMs;
+  if (startMs >= Math.max(latest?.endMs ?? 0, scheduledMs)) {
+    const lost = { id, period: key, by: UNKNOWN_CLIENT, token: "", startMs, durationMs: null, exitCode: null };
+    return {
+      ...history,
+      // Without a duration, it would be reported as dead.
+      run: { ...lost, outcome, wasReported: true },
+      earlier: earlierRunsAfter(history),
+      latest: { id, startMs, endMs, outcome },
+      lastSuccessMs,
+    };
+  }
+  // The success of a tick that has been retried may be that of an earlier run.
+  const isUnfinished = latest?.id === id && !latest.wasRetried && run?.id === id && run.durationMs === null;
+  if (!isUnfinished || outcome !== "succeeded" || latest.outcome === outcome) return history;
+  return { ...history, run: { ...run, outcome, wasReported: true }, latest: { ...latest, outcome }, lastSuccessMs };
 }
 
 /** 90 days or three periods, whichever is longer, plus a day for clock differences. */

@@ -88,7 +88,8 @@ export function fitted<History extends RecentRuns>(history: History): History {
   let earlier = history.earlier ?? [];
   const fits = (): boolean => Buffer.byteLength(JSON.stringify({ ...history, earlier })) <= MAX_HISTORY_BYTES;
   for (const maxLength of [150, 100, 50, 20]) {
-    if (!fits()) earlier = earlier.map((run) => withShorterMessage(run, maxLength));
+    if (fits()) return { ...history, earlier };
+    earlier = earlier.map((run) => withShorterMessage(run, maxLength));
   }
   while (earlier.length > 0 && !fits()) earlier = earlier.slice(0, -1);
   return { ...history, earlier };

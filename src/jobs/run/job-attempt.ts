@@ -47,6 +47,8 @@ export interface SchedulerRules {
   readonly retryDelayMs?: number | undefined;
   /** When this replica began to follow its schedule, which need not be the recorded one. */
   readonly watchedFromMs: number;
+  /** Adds what this replica knows and the stored history has lost. */
+  readonly completed: (history: JobHistory) => JobHistory;
   /** Repeats under the job's lock the checks whose facts another replica can change. If false, the result is "running". */
   readonly mayRun: (history: JobHistory | undefined) => Promise<boolean>;
   readonly onDeadRun: (run: DeadRun) => void;
@@ -68,6 +70,11 @@ export function isManual({ period }: Occurrence, { backfill }: JobAttempt<unknow
 /** Whether the run of another period has made this call give up its own. */
 export function isSkipped<T>(result: JobResult<T>, { scheduler }: Caller): result is JobRunning & { skipped: true } {
   return result.status === "running" && result.skipped && !scheduler?.mayWait;
+}
+
+export function completedState(state: JobState, scheduler: SchedulerRules | undefined): JobState {
+  if (scheduler === undefined || state.history === null) return state;
+  return { ...state, history: { ...state.history, value: scheduler.completed(state.history.value) } };
 }
 
 export async function checkSchedule(

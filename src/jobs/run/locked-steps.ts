@@ -13,7 +13,7 @@ import { markersOf } from "../records/hold-markers.ts";
 import { errorOf } from "../records/job-error.ts";
 import { exitCodeOf } from "../records/job-history.ts";
 import { JobRecords, mayHaveExpired } from "../records/job-records.ts";
-import { checkSchedule, isManual, type JobAttempt, reportLostWork } from "./job-attempt.ts";
+import { checkSchedule, completedState, isManual, type JobAttempt, reportLostWork } from "./job-attempt.ts";
 import { attributed, type Selection } from "./period-status.ts";
 import { scheduleToRecord } from "./recorded-schedule.ts";
 import { retryStep, type StepLimits } from "./step-retries.ts";
@@ -99,7 +99,8 @@ async function prepare<T>(run: LockedRun, limits: StepLimits, attempt: JobAttemp
   const { clock } = requests;
   const readPause = async (): Promise<Marker | null> =>
     isManual(occurrence, attempt) || scheduler?.trigger ? null : await records.readPause();
-  const [state, pause] = await retryStep(limits, () => Promise.all([records.readState(), readPause()]));
+  const [stored, pause] = await retryStep(limits, () => Promise.all([records.readState(), readPause()]));
+  const state = completedState(stored, scheduler);
   const record = await retryStep(limits, () => records.findRun(occurrence, state));
   if (record !== null) return { status: "done", ...attributed(occurrence, record.marker) };
   if (pause !== null) {

@@ -103,7 +103,8 @@ export async function attemptJob<T>(
   const { retryFailed = false, backfill = false } = options;
   const selected = occurrenceOf(requests, options);
   const occurrence = selected instanceof Promise ? await selected : selected;
-  checkUnambiguous(occurrence.schedule);
+  // `scheduleJob` has checked its schedule at its start.
+  if (caller.scheduler === undefined) checkUnambiguous(occurrence.schedule);
   const limits = outageLimit(options, defaultOutageMs(occurrence, requests.clock.wallMs()));
   const run = new JobRun(select(requests, name, occurrence), withLimits(resolved, limits), {
     ...caller,

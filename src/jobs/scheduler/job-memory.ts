@@ -1,15 +1,18 @@
 /**
  * What one replica has seen of a job's records, so that it can restore them if the store loses its data, as in a flush.
- * It restores without the job's lock, which a long run may hold, and therefore only adds what is missing.
+ * A long run may hold the job's lock, so everything but an outdated history is restored without it, by adding what is missing.
  */
+import { TRIGGER_LOG } from "../../core/contract/markers.ts";
+import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
 import type { Tick } from "../calendar/cron.ts";
-import { occurrenceAt } from "../calendar/schedule.ts";
+import { idOf, occurrenceAt } from "../calendar/schedule.ts";
 import { warning } from "../checks/job-warnings.ts";
 import { EXACT } from "../checks/lost-work.ts";
-import { underCommandLock } from "../records/bookkeeping-request.ts";
+import { bookkeepingRequest, underCommandLock } from "../records/bookkeeping-request.ts";
 import { registerJob } from "../records/job-directory.ts";
-import { scheduledBy } from "../records/job-history.ts";
+import { type JobHistory, scheduledBy, withClaim } from "../records/job-history.ts";
 import { claimTtlMs, type RunOutcome } from "../records/job-records.ts";
+import type { Versioned } from "../records/marker-register.ts";
 import { mergedPauses, type Pauses, resumedAt } from "../records/pauses.ts";
 import { announce, openTriggerLog } from "../records/trigger-log.ts";
 import type { JobSettings } from "./job-settings.ts";
@@ -34,7 +37,11 @@ export class JobMemory {
   lossFoundAtMs: number = -Infinity;
   /** When this replica had first read the records. Monotonic. */
   firstReadAtMs: number = Infinity;
+  /** This replica has restored a pause, and without polls it would not have seen that pause end. */
+  isPauseInDoubt = false;
   readonly #job: JobSettings;
+  /** A loss has been found since the history was last compared with the claim. */
+  #isHistoryInDoubt = false;
   #seen: Sighting | undefined;
   #claim: Claim | undefined;
   /** Refreshes run in turn, so that an older reading cannot replace a newer one. */
@@ -63,6 +70,37 @@ export class JobMemory {
     return refreshed;
   }
 
+  /** Adds the last claim that this replica saw, if a restart from a snapshot has brought back an older history. */
+  completed(history: JobHistory): JobHistory {
+    const claim = this.#claim;
+    // A tick in the future was claimed by a wrong clock.
+    const isPast = claim !== undefined && claim.tick.startMs <= this.#job.requests.clock.wallMs();
+    return isPast ? withClaim(history, idOf(this.#job.schedule, claim.tick), claim.tick, claim.outcome) : history;
+  }
+
+  /** After a loss, stores the `completed` history. Resolves to false if the job's lock is busy. */
+  async restoreHistory(): Promise<boolean> {
+    if (!this.#isHistoryInDoubt) return true;
+    const { requests, records, storedName, ticks, stop } = this.#job;
+    const outdated = async (): Promise<Versioned<JobHistory> | undefined> => {
+      const stored = await records.history.read();
+      return stored !== null && this.completed(stored.value) !== stored.value ? stored : undefined;
+    };
+    const restore = async (lock: HeldLock | null): Promise<boolean> => {
+      if (lock === null) return false;
+      const stored = await outdated();
+      if (stored === undefined) return true;
+      const { startMs, endMs } = ticks(requests.clock.wallMs(), EXACT);
+      lock.assertHeld();
+      await records.writeHistory(stored.version + 1, this.completed(stored.value), endMs - startMs, requests.client);
+      return true;
+    };
+    const request = { ...bookkeepingRequest(requests, storedName, 0), ifAvailable: true, signal: stop };
+    const isRestored = (await outdated()) === undefined || (await requests.scoped(request, restore));
+    this.#isHistoryInDoubt = !isRestored;
+    return isRestored;
+  }
+
   async #refresh(): Promise<void> {
     const { requests, records, ticks, stop } = this.#job;
     const { clock } = requests;
@@ -79,8 +117,11 @@ export class JobMemory {
     // Checked last, so that it proves that those reads preceded any loss.
     const [epoch] = await openTriggerLog(requests, stop);
     const intactMs = (await requests.engine.intactMs(records.claimName(id))) ?? Infinity;
-    if (epoch !== seen.epoch || intactMs < clock.monotonicMs() - seen.atMs) {
+    // On a Cluster, the job's other records are on other masters.
+    const sinceLossMs = await requests.engine.sinceLossMs(TRIGGER_LOG);
+    if (epoch !== seen.epoch || Math.min(intactMs, sinceLossMs) < clock.monotonicMs() - seen.atMs) {
       this.lossFoundAtMs = clock.monotonicMs();
+      this.#isHistoryInDoubt = true;
       pauses = await underCommandLock(requests, () => this.#restore(seen.pauses), stop);
     } else if (outcome === null && this.#claim === known && this.isClaimed(tick)) {
       // An operator has cleared the tick.
@@ -88,6 +129,7 @@ export class JobMemory {
     }
     if (outcome !== null) this.noteClaim(tick, outcome);
     this.#seen = { epoch, atMs, pauses };
+    this.isPauseInDoubt &&= this.isPaused;
     this.firstReadAtMs = Math.min(this.firstReadAtMs, clock.monotonicMs());
   }
 
@@ -102,6 +144,7 @@ export class JobMemory {
     const restored: string[] = [];
     if (pauses.current !== stored.current) {
       await announce(requests, storedName);
+      this.isPauseInDoubt = pauses.current !== null && requests.engine.traits.triggerPollMs === 0;
       restored.push(pauses.current === null ? "its resumption" : "its pause");
     }
     const claim = this.#claim;

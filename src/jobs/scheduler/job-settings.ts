@@ -20,9 +20,7 @@ export interface JobSettings {
   readonly catchUpMs: number | undefined;
   readonly retryDelayMs: number | undefined;
   readonly callback: JobCallback<unknown>;
-  /** Aborts when the manager begins to shut down. */
-  readonly shutdown: AbortSignal;
-  /** Aborts with `shutdown`, and with the caller's signal. */
+  /** Aborts when the manager begins to shut down, and with the caller's signal. */
   readonly stop: AbortSignal;
   readonly warn: (warning: JobWarning) => void;
   readonly fail: (error: unknown, period: JobPeriod) => void;

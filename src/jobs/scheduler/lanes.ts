@@ -4,7 +4,7 @@ import { whenAborted } from "../../runtime/abort.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 
 /** So few that bookkeeping cannot delay the manager's renewals. */
-const BOOKKEEPING_LANES = 16;
+export const BOOKKEEPING_LANES = 16;
 /**
  * So few that the steps fit in a small heap, and so many that the ticks which wait for a slow or unavailable shard
  * seldom delay the others.
@@ -26,14 +26,14 @@ export function inTickLane<T>({ requests, stop }: ScheduledJob, step: (leave: ()
   return lanesFor(requests).ticks.run(step, stop);
 }
 
-function lanesFor(requests: Requests): { readonly bookkeeping: Lanes; readonly ticks: Lanes } {
+export function lanesFor(requests: Requests): { readonly bookkeeping: Lanes; readonly ticks: Lanes } {
   const lanes = lanesOf.get(requests) ?? { bookkeeping: new Lanes(BOOKKEEPING_LANES), ticks: new Lanes(TICK_LANES) };
   lanesOf.set(requests, lanes);
   return lanes;
 }
 
 /** Admits work in the order of its arrival. */
-class Lanes {
+export class Lanes {
   #free: number;
   readonly #waiting = new Set<() => void>();
 
@@ -57,10 +57,17 @@ class Lanes {
     }
   }
 
+  /** Calls `begin` at a moment when its call of `run` need not wait. That takes far less memory than a waiting `run`. */
+  whenFree(begin: () => void): void {
+    if (this.#free > 0) begin();
+    else this.#waiting.add(begin);
+  }
+
   #wait(signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       const admit = (): void => {
+        this.#free--;
         stopListening?.();
         resolve();
       };
@@ -74,11 +81,11 @@ class Lanes {
   }
 
   #passOn(): void {
-    const [admit] = this.#waiting;
-    if (admit === undefined) this.#free++;
-    else {
+    this.#free++;
+    for (const admit of this.#waiting) {
       this.#waiting.delete(admit);
       admit();
+      if (this.#free === 0) return;
     }
   }
 }

@@ -18,6 +18,8 @@ import { checkJobRequest, processWarnings, RUN_OPTIONS } from "../run/scheduled-
 import { JobMemory } from "./job-memory.ts";
 import type { JobSettings } from "./job-settings.ts";
 import { JobStart } from "./job-start.ts";
+import { JobTasks } from "./job-tasks.ts";
+import { lanesFor } from "./lanes.ts";
 import { asOnlySchedule } from "./live-schedules.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 import { TickRun } from "./tick-run.ts";
@@ -68,8 +70,6 @@ export async function scheduleJob(
   clock.pauseDuring?.(loading);
   const ticks = await loading;
 
-  // A signal per job, because Node warns of more than ten listeners on one.
-  const shutdown = AbortSignal.any([lifecycle.stopping]);
   const refusal = new AbortController();
   const stop = AbortSignal.any([refusal.signal, lifecycle.stopping, ...(options.signal ? [options.signal] : [])]);
   const settings: JobSettings = {
@@ -85,12 +85,11 @@ export async function scheduleJob(
     catchUpMs,
     retryDelayMs,
     callback,
-    shutdown,
     stop,
     watchedFromMs: Math.floor(startMs) + 1,
     ...reporters(name, options, requests),
   };
-  const job: ScheduledJob = { ...settings, memory: new JobMemory(settings) };
+  const job: ScheduledJob = Object.assign(settings, { memory: new JobMemory(settings) });
   // The runs outlive any lock under which the schedule was started.
   const run = (): Promise<void> => nesting.outside(() => runSchedule(job, ticks(startMs, EXACT), refusal));
   await keeper.during(asOnlySchedule(job, run));
@@ -99,20 +98,17 @@ export async function scheduleJob(
 
 /** A tick does not wait for the previous run, so that the ticks behind a hung run are reported as skipped. */
 async function runSchedule(job: ScheduledJob, latest: Tick, refusal: AbortController): Promise<void> {
-  const running = new Set<Promise<void>>();
-  const track = (run: Promise<void>): void => {
-    running.add(run);
-    void run.then(() => running.delete(run));
-  };
+  const { bookkeeping, ticks } = lanesFor(job.requests);
+  const tasks = new JobTasks();
   let runKey: string | undefined;
   const unwatch = watchTriggers(job, (trigger) => {
-    if (trigger.runKey !== runKey) track(new TriggeredRun(job, trigger).run());
+    if (trigger.runKey !== runKey) tasks.begin(() => new TriggeredRun(job, trigger).run());
     runKey = trigger.runKey;
   });
-  track(start(job, latest).catch((error: unknown) => refusal.abort(error)));
-  for await (const tick of ticksAfter(job, latest)) track(new TickRun(job, tick).run());
+  tasks.defer(bookkeeping, () => start(job, latest).catch((error: unknown) => refusal.abort(error)));
+  for await (const tick of ticksAfter(job, latest)) tasks.defer(ticks, () => new TickRun(job, tick).run());
   unwatch();
-  await Promise.all(running);
+  await tasks.finish();
   // The caller may exit as soon as the schedule resolves.
   await warningsEmitted();
 }

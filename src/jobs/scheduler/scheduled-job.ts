@@ -39,6 +39,7 @@ export function commonRules(job: ScheduledJob): Omit<SchedulerRules, "mayWait" |
   return {
     usesHostZone: job.usesHostZone,
     watchedFromMs: job.watchedFromMs,
+    completed: (history) => job.memory.completed(history),
     onDeadRun: (deadRun) => reportDeadRun(job, deadRun),
     onMissed: (missed) => reportMissed(job, missed),
   };

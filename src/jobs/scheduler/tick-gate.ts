@@ -8,7 +8,7 @@ import { type JobHistory, retryDueMs } from "../records/job-history.ts";
 import { occurrenceOfTrigger, type Trigger, TRIGGER_PREFIX } from "../records/job-records.ts";
 import { maxPollMsOf } from "./polling.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
-import { DEFAULT_POLL_MS } from "./trigger-watch.ts";
+import { regularPollMs } from "./trigger-watch.ts";
 
 /** A host whose clock is ahead writes its claim this much before the tick, without a warning about its clock. */
 const MAX_SKEW_MS = 10_000;
@@ -37,8 +37,10 @@ export interface Contender {
   readonly hasFailedStart: boolean;
   /** When another replica was first seen to hold the lock for this tick. Monotonic. */
   readonly takenAtMs: number | undefined;
-  /** A tick waits for a restored claim only once, so that frequent flushes cannot keep it from running. */
-  readonly hasAwaitedClaim: boolean;
+  /** The run of another period has held the lock, so this replica has been watching the tick. */
+  readonly wasBlocked: boolean;
+  /** When this replica last began to wait for a restored claim. Monotonic. */
+  readonly awaitedAtMs: number | undefined;
 }
 
 export async function judgeTick(
@@ -54,8 +56,8 @@ export async function judgeTick(
   if (isRemembered()) await memory.refresh();
   if (isRemembered()) return "wait";
   // A history that shows the tick has survived any loss, or was written after it.
-  const pauseMs = contender.hasAwaitedClaim || history?.latest?.id === id ? 0 : await claimWaitMs(job, contender);
-  if (pauseMs > 0) return { pauseMs };
+  const doubt = history?.latest?.id === id ? undefined : await judgeLoss(job, contender);
+  if (doubt !== undefined) return doubt;
   if (retryDelayMs !== undefined) {
     if (history?.latest?.id === id && history.latest.wasMadeUp) return "done";
     // A run can have failed since the last poll.
@@ -72,22 +74,28 @@ export async function judgeTick(
 }
 
 /**
- * Another replica may have run the tick just before a flush, and restores the claim at its next poll. Resolves to the time
- * until then, or to 0 or less if there is nothing to wait for.
+ * Another replica may have run the tick just before the store lost its data, and restores the claim at its next poll. The
+ * wait for that starts now, because a restart also delays the restoration. Undefined if the tick is not in doubt.
  */
-async function claimWaitMs(job: ScheduledJob, { tick, id, takenAtMs }: Contender): Promise<number> {
+async function judgeLoss(job: ScheduledJob, contender: Contender): Promise<Verdict | undefined> {
   const { clock, engine } = job.requests;
-  const { triggerPollMs = DEFAULT_POLL_MS } = engine.traits;
-  const isTooFrequent = takenAtMs === undefined && tick.endMs - tick.startMs <= triggerPollMs;
-  if (triggerPollMs === 0 || isTooFrequent) return 0;
+  const { tick, id, retryDelayMs, wasBlocked, awaitedAtMs } = contender;
   const intactMs = (await engine.intactMs(job.records.claimName(id))) ?? Infinity;
-  // A new server looks like a flushed one.
-  const isWitnessed = intactMs < clock.monotonicMs() - job.memory.firstReadAtMs;
+  // A new server looks like a flushed one, so only a loss after the first read counts.
+  if (intactMs >= clock.monotonicMs() - (awaitedAtMs ?? job.memory.firstReadAtMs)) return undefined;
   // The other replica's clock may be ahead, and the last attempt must precede the next tick.
   const marginMs = maxPollMsOf(tick);
-  const nowMs = clock.wallMs();
-  if (!isWitnessed || nowMs - intactMs < tick.startMs - marginMs) return 0;
-  return Math.min(triggerPollMs + RESTORE_MS - intactMs, tick.endMs - marginMs - nowMs);
+  const lossMs = clock.wallMs() - intactMs;
+  if (lossMs < tick.startMs - marginMs) return undefined;
+
+  const pollMs = regularPollMs(job, tick);
+  const pauseMs = (pollMs ?? 3 * marginMs) + Math.min(RESTORE_MS, 4 * marginMs);
+  const leftMs = tick.endMs - marginMs - clock.wallMs();
+  // Such work is idempotent, so a repetition is the smaller harm.
+  if (retryDelayMs !== undefined) return leftMs > 0 ? { pauseMs: Math.min(pauseMs, leftMs) } : undefined;
+  // Without regular polls, the only one comes two margins after the run: see `pollAfterRun`.
+  const wouldBeFound = pollMs !== undefined || wasBlocked || lossMs <= tick.startMs + marginMs;
+  return wouldBeFound && pauseMs <= leftMs ? { pauseMs } : "unsafe";
 }
 
 /** Undefined if the absence of the tick's claim proves that it may run. */

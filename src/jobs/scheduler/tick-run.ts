@@ -9,7 +9,6 @@ import type { SchedulerRules } from "../run/job-attempt.ts";
 import { publishAttempt } from "../run/job-events.ts";
 import { type JobHistory, lastRunOf, retryDueMs } from "../records/job-history.ts";
 import { skipped, warning } from "../checks/job-warnings.ts";
-import { missedWarning } from "../checks/lost-work.ts";
 import { type Occurrence, occurrenceAt } from "../calendar/schedule.ts";
 import { SCHEDULER } from "../run/scheduled-jobs.ts";
 import { inTickLane } from "./lanes.ts";
@@ -21,6 +20,8 @@ import { WatchedCallback } from "./watched-callback.ts";
 
 /** Timers follow the monotonic clock, so a clock step or a suspend is noticed only when one fires. */
 export const CLOCK_CHECK_MS = 30_000;
+
+const TRIGGER = "use 'holdfast trigger' or triggerJob before the next tick.";
 
 export class TickRun {
   readonly #job: ScheduledJob;
@@ -39,7 +40,7 @@ export class TickRun {
   #isRetry = false;
   /** See `Contender` for these two. */
   #takenAtMs: number | undefined;
-  #hasAwaitedClaim = false;
+  #awaitedAtMs: number | undefined;
   /** The pause that the gate has set for the current attempt. It is spent without the job's lock. */
   #gatePause: Next | undefined;
   /** Whether another replica or a pause answered for the tick at the last poll, so that this one can stop silently. */
@@ -74,7 +75,6 @@ export class TickRun {
       untilMs: this.#tick.endMs,
     });
     if (ending === "stopped" && !this.#hasRunHere && !this.#isCovered) {
-      // The history shows an admitted tick as started, so no later replica reports it as missed.
       if (this.#wasAdmitted && this.#startError !== undefined) this.#reportUnstarted(this.#startError);
       else warn(warning("skipped", name, `this replica stopped while period ${this.#tick.key} was waiting to run`));
     }
@@ -155,6 +155,7 @@ export class TickRun {
     if (result.status === "done") job.memory.noteClaim(this.#tick);
     // The previous release does not announce a pause, and this replica may not poll for announcements.
     if (result.status === "paused" && !job.memory.isPaused) await unlessAborted(job.memory.refresh(), job.stop);
+    if (result.status === "paused" && job.memory.isPauseInDoubt) this.#reportDoubtfulPause();
     if (result.status === "paused") return this.#isRetry ? "poll" : "end";
     if (result.status !== "running" || this.#isAbandoned) return "end";
     const gatePause = this.#gatePause;
@@ -178,15 +179,16 @@ export class TickRun {
       retryDelayMs: this.#retryDelayMs,
       hasFailedStart: this.#startError !== undefined,
       takenAtMs: this.#takenAtMs,
-      hasAwaitedClaim: this.#hasAwaitedClaim,
+      wasBlocked: this.#blockedAtMs !== undefined,
+      awaitedAtMs: this.#awaitedAtMs,
     };
     const verdict = await judgeTick(job, contender, history);
     if (typeof verdict === "object") {
       this.#gatePause = verdict;
-      this.#hasAwaitedClaim = true;
+      this.#awaitedAtMs = job.requests.clock.monotonicMs();
     }
-    const missed = { ticks: job.ticks, first: tick, last: tick };
-    if (verdict === "unsafe") reportMissed(job, missed, missedWarning(job.name, missed, MAY_HAVE_RUN));
+    if (verdict === "unsafe")
+      this.#reportMissed(`does not start, because ${MAY_HAVE_RUN}. If it has not run, ${TRIGGER}`);
     this.#isAbandoned = verdict === "unsafe" || verdict === "done";
     this.#wasAdmitted ||= verdict === "start";
     return verdict === "start";
@@ -201,15 +203,32 @@ export class TickRun {
     return { pauseMs: this.#job.retryDelayMs ?? 2 * this.#retryDelayMs };
   }
 
-  /** Another replica may have run the tick. If none has, the next run reports it as missed. */
+  /** The history shows an admitted tick as started, so no later run reports it as missed. Any other tick is still owed. */
   #reportUnstarted(error: unknown): void {
     this.#job.fail(error, this.#tick);
+    if (!this.#wasAdmitted || this.#hasRunHere || this.#hasRun) return;
+    this.#reportMissed(`was interrupted before its callback started. Unless another replica has run it, ${TRIGGER}`);
+  }
+
+  #reportDoubtfulPause(): void {
+    this.#job.memory.isPauseInDoubt = false;
+    this.#reportMissed(
+      "does not start, because the store has lost the job's records, and this replica has restored the pause that it " +
+        "saw last. If that pause had ended, use 'holdfast resume' or resumeJob again.",
+    );
+  }
+
+  /** `text` continues the sentence that the period begins. */
+  #reportMissed(text: string): void {
+    const { name, ticks } = this.#job;
+    const missed = { ticks, first: this.#tick, last: this.#tick };
+    reportMissed(this.#job, missed, warning("skipped", name, `period ${this.#tick.key} ${text}`));
   }
 
   #reportRun(error: unknown): void {
-    const { shutdown, fail } = this.#job;
+    const { requests, fail } = this.#job;
     fail(error, this.#tick);
-    if (shutdown.aborted) this.#reported.resolve();
+    if (requests.lifecycle.stopping.aborted) this.#reported.resolve();
   }
 
   /** Reports only the first tick of a series. A new blocker ends it, because a slower clock may have run the last tick. */

@@ -2,12 +2,14 @@
 import { TRIGGER_LOG } from "../../core/contract/markers.ts";
 import type { Requests } from "../../core/locks/manager/requests.ts";
 import { pause } from "../../core/locks/recipes/leader.ts";
+import type { Tick } from "../calendar/cron.ts";
 import type { Trigger } from "../records/job-records.ts";
 import { changedSince, openTriggerLog } from "../records/trigger-log.ts";
-import { inTurn } from "./lanes.ts";
+import { BOOKKEEPING_LANES, inTurn } from "./lanes.ts";
+import { maxPollMsOf } from "./polling.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
 
-export const DEFAULT_POLL_MS = 5_000;
+const DEFAULT_POLL_MS = 5_000;
 
 /** Two readings of the time of one loss differ by their latency. */
 const SAME_LOSS_MS = 1_000;
@@ -22,6 +24,19 @@ export function watchTriggers(job: ScheduledJob, onTrigger: (trigger: Trigger) =
   const watch = watches.get(job.requests) ?? new TriggerWatch(job.requests);
   watches.set(job.requests, watch);
   return watch.add(job, onTrigger);
+}
+
+/** The interval of the polls, unless they are off or too rare to find a loss early in the tick's period. */
+export function regularPollMs({ requests }: ScheduledJob, { startMs, endMs }: Tick): number | undefined {
+  const { triggerPollMs = DEFAULT_POLL_MS } = requests.engine.traits;
+  return triggerPollMs > 0 && triggerPollMs <= 0.3 * (endMs - startMs) ? triggerPollMs : undefined;
+}
+
+/** Without regular polls, makes one soon after a run, so that its claim is restored while a later replica waits for it. */
+export function pollAfterRun(job: ScheduledJob, tick: Tick): void {
+  if (regularPollMs(job, tick) !== undefined) return;
+  const { requests, stop } = job;
+  void pause(requests.clock, 2 * maxPollMsOf(tick), stop).then(() => stop.aborted || watches.get(requests)?.pollNow());
 }
 
 class TriggerWatch {
@@ -53,6 +68,10 @@ class TriggerWatch {
     };
   }
 
+  pollNow(): void {
+    this.#wakeUp.abort();
+  }
+
   async #pollWhileWatched(): Promise<void> {
     const { clock, engine } = this.#requests;
     let unwatch: (() => void) | undefined;
@@ -74,7 +93,7 @@ class TriggerWatch {
     this.#isPolling = false;
   }
 
-  /** Resolves to whether every read has succeeded. */
+  /** Resolves to whether the records of every job have been read. */
   async #poll(signal: AbortSignal): Promise<boolean> {
     const log = await openTriggerLog(this.#requests, signal);
     if (log.at(-1) !== this.#seen) {
@@ -83,11 +102,13 @@ class TriggerWatch {
       this.#seen = log.at(-1);
     }
     if (await this.#hasNewLoss()) for (const job of this.#listeners.keys()) this.#unread.add(job);
-    // The previous release does not announce a resumption, and a flush would bring the pause back.
-    const paused = [...this.#listeners.keys()].filter(({ memory }) => memory.isPaused);
-    await Promise.all(paused.map((job) => inTurn(this.#requests, () => this.#checkPause(job))));
-    const reads = [...this.#unread].map((job) => inTurn(this.#requests, () => this.#read(job)));
-    return (await Promise.allSettled(reads)).every(({ status }) => status === "fulfilled");
+    // The readers share the iterator, because a waiting read for each of thousands of jobs would fill a small heap.
+    const jobs = [...this.#unread].values();
+    const reader = async (): Promise<void> => {
+      for (const job of jobs) await inTurn(this.#requests, () => this.#read(job)).catch(() => {});
+    };
+    await Promise.all(Array.from({ length: BOOKKEEPING_LANES }, reader));
+    return this.#unread.size === 0;
   }
 
   /** A restart or a failover can lose the latest records and keep the log. The connection that read it has seen that. */
@@ -99,15 +120,11 @@ class TriggerWatch {
     return this.#lossAtMs > previousMs + SAME_LOSS_MS;
   }
 
-  async #checkPause(job: ScheduledJob): Promise<void> {
-    if (!job.stop.aborted && (await job.records.readPause()) === null) this.#unread.add(job);
-  }
-
   async #read(job: ScheduledJob): Promise<void> {
     if (job.stop.aborted) return void this.#unread.delete(job);
     await job.memory.refresh();
     const trigger = await job.records.readTrigger(this.#requests.clock.wallMs());
-    this.#unread.delete(job);
     if (trigger !== null) this.#listeners.get(job)?.(trigger);
+    if (await job.memory.restoreHistory()) this.#unread.delete(job);
   }
 }

@@ -105,6 +105,6 @@ export class TriggeredRun {
 
   #fail(error: unknown, tick: Tick): void {
     this.#job.fail(error, tick);
-    if (this.#job.shutdown.aborted) this.#reported.resolve();
+    if (this.#job.requests.lifecycle.stopping.aborted) this.#reported.resolve();
   }
 }

@@ -8,6 +8,7 @@ import type { LockLostError } from "../../runtime/errors.ts";
 import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
 import type { Tick } from "../calendar/cron.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
+import { pollAfterRun } from "./trigger-watch.ts";
 
 export class WatchedCallback {
   /** "failed" includes a callback that is still running, but whose lock's signal has aborted. */
@@ -16,6 +17,8 @@ export class WatchedCallback {
   readonly #tick: Tick;
   readonly #report: (error: unknown) => void;
   readonly #onStart: (() => void) | undefined;
+  /** A signal of its own, because Node warns of more than ten listeners on one. Present after a failure. */
+  #shutdown: AbortSignal | undefined;
   #failure: unknown;
   #wasReported = false;
 
@@ -65,12 +68,13 @@ export class WatchedCallback {
       if (!this.#wasReported) this.#report(error);
       return undefined;
     } finally {
-      this.#job.shutdown.removeEventListener("abort", this.#reportFailure);
+      this.#shutdown?.removeEventListener("abort", this.#reportFailure);
+      if (this.state !== "not started") pollAfterRun(this.#job, this.#tick);
     }
   }
 
   #fail(error: unknown, isUrgent: boolean): void {
-    const { shutdown } = this.#job;
+    const shutdown = (this.#shutdown ??= AbortSignal.any([this.#job.requests.lifecycle.stopping]));
     this.state = "failed";
     this.#failure = error;
     if (isUrgent || shutdown.aborted) this.#reportFailure();
