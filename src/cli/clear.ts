@@ -5,6 +5,7 @@ import { describeJob, forgetJob, type LockManager, LockTimeoutError } from "../i
 import { type Arguments, readName } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { hasEndedHere } from "./last-runs.ts";
+import { listLocks } from "./listing.ts";
 import { printJson, printMessage } from "./output.ts";
 import { type GivenSchedule, scheduleSelector } from "./schedule.ts";
 import { chooseStore, type Store, withLocks } from "./store.ts";
@@ -40,7 +41,9 @@ async function forget(store: Store, name: string, given: Arguments): Promise<num
 }
 
 function stillHeld(name: string): Failure {
-  return new Failure(EXIT.busy, `cannot clear ${name} while it is held. Wait for the run to finish.`);
+  const advice =
+    "Wait for the run to finish. If it is stuck, stop it with 'holdfast evict'; 'holdfast show' gives its token.";
+  return new Failure(EXIT.busy, `cannot clear ${name} while it is held. ${advice}`);
 }
 
 async function clearName(
@@ -50,16 +53,16 @@ async function clearName(
   given: Arguments,
   schedule: GivenSchedule | undefined,
 ): Promise<JobPeriod | "hold" | null> {
-  const { held } = await locks.query({ name });
+  const held = (await listLocks(locks, { name })).filter(({ token }) => token !== null);
   if (held.some(({ isReleased }) => !isReleased)) throw stillHeld(name);
   // --at-least leaves a minimum hold. The store reports an eviction's grace period and an ownership transfer
   // in the same way, and ending one of those would admit a second holder.
   const mayEnd = held.every(({ token }) => schedule === undefined && hasEndedHere(store, name, token));
   if (!mayEnd && !given.has("force")) {
-    throw new Failure(
-      EXIT.busy,
-      `${name} is kept by a minimum hold, an eviction or an ownership transfer. If its holder has stopped, add --force.`,
-    );
+    const reason = held.some(({ state }) => state === "evicted")
+      ? "is reserved while its evicted holder stops"
+      : "is kept by a minimum hold or an ownership transfer";
+    throw new Failure(EXIT.busy, `${name} ${reason}. If its holder has stopped, add --force.`);
   }
   const evicted = await Promise.all(held.map(({ token }) => locks.evict(name, token ?? 0n, { graceMs: 0 })));
   try {

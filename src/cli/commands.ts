@@ -310,7 +310,7 @@ export const COMMANDS: readonly CommandSpec[] = [
       ...reporting(
         {
           long: "force",
-          help: "also release a lock that 'holdfast ls' shows as kept; first make sure that its holder has stopped",
+          help: "also release a lock that 'holdfast ls' shows as kept or evicted; first make sure that its holder has stopped",
         },
         { long: "forget", help: "remove a retired job from 'holdfast jobs' instead" },
       ),

@@ -5,6 +5,7 @@
 import { type Arguments, readName, readToken } from "./arguments.ts";
 import { describeMs } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
+import { listLocks } from "./listing.ts";
 import { printJson, printMessage } from "./output.ts";
 import { chooseStore, withLocks } from "./store.ts";
 
@@ -14,7 +15,7 @@ export async function evict(given: Arguments): Promise<number> {
   const store = chooseStore(given, process.env);
   const result = await withLocks(store, async (locks) => {
     const isForced = given.has("force");
-    const holder = isForced ? undefined : (await locks.query({ name })).held.find((each) => each.token === token);
+    const holder = isForced ? undefined : (await listLocks(locks, { name })).find((each) => each.token === token);
     if (holder?.isReleased === false && !locks.traits.minHold) {
       throw new Failure(
         EXIT.usage,
@@ -23,7 +24,9 @@ export async function evict(given: Arguments): Promise<number> {
     }
     const graceMs = holder?.isReleased === false ? (holder.remainingMs ?? 0) : 0;
     if (!(await locks.evict(name, token, isForced ? { graceMs: 0 } : {}))) return undefined;
-    if (holder?.isReleased) return `ended the minimum hold on ${name} with token ${token}`;
+    if (holder?.state === "evicted")
+      return `the holder of ${name} with token ${token} was already evicted; the next holder no longer waits for it to stop`;
+    if (holder?.state === "kept") return `ended the reservation of ${name} with token ${token}`;
     const next = graceMs > 0 ? `; the next holder starts once it has stopped, within ${describeMs(graceMs)}` : "";
     return `evicted the holder of ${name} with token ${token}${next}`;
   });

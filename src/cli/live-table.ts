@@ -6,7 +6,8 @@ import { withoutSecrets } from "../runtime/secrets.ts";
 import { describeMs } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { exitCodeOfSignal, exitProcess, noteSignal } from "./exit-signal.ts";
-import { ageOf, holderOf, inOrder, tableOf } from "./lock-table.ts";
+import { type ListedLock, listLocks } from "./listing.ts";
+import { ageOf, holderOf, tableOf } from "./lock-table.ts";
 import { type OutputStyle, outputStyleOf } from "./output.ts";
 import { printable } from "./shell-words.ts";
 import type { Store } from "./store.ts";
@@ -30,7 +31,7 @@ const CLEAR_BELOW = "\x1b[J";
 const QUIT_KEYS = ["q", "Q", "\x03", "\x04"];
 
 interface Snapshot {
-  readonly infos: readonly LockInfo[];
+  readonly infos: readonly ListedLock[];
   readonly atMs: number;
   readonly pauseMs: number;
   readonly problem?: string;
@@ -50,7 +51,7 @@ export async function watchLocks(locks: LockManager, store: Store, prefix: strin
   for (;;) {
     const startMs = systemClock.monotonicMs();
     try {
-      const infos = inOrder(await locks.query({ prefix, limit: MAX_ROWS }));
+      const infos = await listLocks(locks, { prefix, limit: MAX_ROWS });
       const pauseMs = Math.max(MIN_REFRESH_MS, PAUSE_FACTOR * (systemClock.monotonicMs() - startMs));
       snapshot = { infos, atMs: Date.now(), pauseMs };
     } catch (error) {

@@ -1,7 +1,8 @@
 /** `holdfast ls [PREFIX]`: the locks that are held or waited for. */
 import type { Arguments } from "./arguments.ts";
+import { listLocks } from "./listing.ts";
 import { watchLocks } from "./live-table.ts";
-import { inOrder, tableOf, toJson } from "./lock-table.ts";
+import { tableOf, toJson } from "./lock-table.ts";
 import { outputStyleOf, printJson, printLines } from "./output.ts";
 import { say } from "./report.ts";
 import { chooseStore, withLocks } from "./store.ts";
@@ -14,7 +15,7 @@ export async function ls(given: Arguments): Promise<number> {
   const store = chooseStore(given, process.env);
   return await withLocks(store, async (locks) => {
     if (given.has("watch")) return await watchLocks(locks, store, prefix);
-    const infos = inOrder(await locks.query({ prefix, limit: MAX_ROWS }));
+    const infos = await listLocks(locks, { prefix, limit: MAX_ROWS });
     if (json) await printJson(infos.map((info) => toJson(info, Date.now())));
     else if (infos.length > 0) await printLines(await tableOf(infos, Date.now(), outputStyleOf(process.env)));
     // An empty list often means that the wrong store was selected.

@@ -70,7 +70,7 @@ test("runs do not overlap, and a skipped period is reported without -v", async (
   assert.match(await call("run long --cron @daily --at 2020-01-01 -n", "echo ran"), /^75 /);
   const waiting = start("run long --run-key 2 -v", "echo ran");
   await waiting.shows(/waiting for long/, "stderr");
-  assert.match(await call("clear long"), /^75 holdfast: cannot clear long while it is held/);
+  assert.match(await call("clear long"), /^75 holdfast: cannot clear long while it is held.*holdfast evict/);
   first.child.kill("SIGTERM");
   await first.finished;
   assert.deepEqual([(await waiting.finished).code, waiting.stdout], [0, "ran\n"]);
@@ -109,7 +109,8 @@ test("clear ends neither an ownership transfer nor the grace period of an evicti
   const text = await locks.request("moving", (lock) => lock.handOver());
   const evicted = await locks.acquire("evicted");
   await locks.evict("evicted", evicted.token, { graceMs: 600_000 });
-  for (const name of ["moving", "evicted"]) assert.match(await call(`clear ${name}`), /^75 /);
+  assert.match(await call("clear moving"), /^75 .*ownership transfer/);
+  assert.match(await call("clear evicted"), /^75 .*its evicted holder stops/);
   assert.notEqual(await locks.takeOver(text), null);
   assert.equal(await locks.tryAcquire("evicted"), null);
 });

@@ -101,6 +101,46 @@ test("show says what a holder is waiting for, and not what another holder of the
   await Promise.all([busy.release(), idle.release(), nested]);
 });
 
+test("show follows nesting to any depth, also below a name that is stored truncated, and only for its own holder", async () => {
+  const name = `deep ${"x".repeat(400)}`;
+  const pool = locks.semaphore("deep pool", { permits: 1 });
+  const busy = await pool.acquire();
+  const idle = await locks.acquire(name, { mode: "shared" });
+  const nested = locks.request(name, { mode: "shared" }, async () => {
+    await locks.request("deep rate", { minHoldMs: 60_000 }, () => {});
+    await locks.request("deep a\x1b", () => locks.request("deep b", () => pool.request(() => {})));
+  });
+  await waitingFor("deep pool", 1);
+  const rows = JSON.parse((await ask("show", name, "--json")).stdout);
+  assert.deepEqual(
+    rows.map(({ holds, waitsFor }) => [holds.map((held) => held.name), waitsFor]),
+    [
+      [[], []],
+      [["deep a\x1b", "deep b"], ["deep pool"]],
+    ],
+  );
+  const { stdout } = await ask("ls", "deep");
+  assert.match(stdout, /^deep a\\x1b +held .* deep x+…\ndeep b +held .* deep a\\x1b\ndeep pool +held .* -$/m);
+  await Promise.all([busy.release(), idle.release(), nested]);
+});
+
+test("an evicted holder is told from a minimum hold and a transfer, and a second evict ends its time to stop", async () => {
+  const [evicted, kept] = [await locks.acquire("gone a"), await locks.acquire("gone b", { minHoldMs: 60_000 })];
+  await kept.release();
+  await (await locks.acquire("gone c")).handOver();
+  await locks.evict("gone a", evicted.token);
+  const rows = JSON.parse((await ask("ls", "gone", "--json")).stdout);
+  assert.deepEqual(
+    rows.map(({ state }) => state),
+    ["evicted", "kept", "kept"],
+  );
+  assert.doesNotMatch((await ask("ls")).stdout, /evictions/);
+  assert.match((await ask("run", "gone a", "-n", "--", "true")).stderr, /by an evicted run/);
+  assert.match((await ask("evict", "gone a", String(evicted.token))).stdout, /was already evicted/);
+  assert.match((await ask("evict", "gone b", String(kept.token))).stdout, /^ended the reservation/);
+  assert.equal((await locks.query({ prefix: "gone" })).held.length, 1);
+});
+
 test("ls filters by PREFIX, without color or truncation if the output is not a terminal", async () => {
   const long = `team:${"x".repeat(200)}`;
   const held = await Promise.all([locks.acquire(long), locks.acquire("team:b"), locks.acquire("other")]);

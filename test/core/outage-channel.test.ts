@@ -65,6 +65,34 @@ for (const waitMs of [300, Infinity]) {
   });
 }
 
+test("a holder notices an outage through its renewals", async (t) => {
+  const { clock, link, locks, states } = await setUp(t);
+  const lock = await locks.acquire("held");
+  link.isDown = true;
+  await clock.advance(20_000);
+  assert.deepEqual(states(), ["began"]);
+  link.isDown = false;
+  await clock.advance(8_000);
+  assert.deepEqual([states(), lock.signal.aborted], [["began", "ended"], false]);
+});
+
+test("renewals do not end an outage in which requests still fail", async (t) => {
+  const { clock, link, store, locks, states } = await setUp(t, { ttlMs: 3_000 });
+  await locks.acquire("held");
+  const request = store.request.bind(store);
+  store.request = (spec) => {
+    link.isDown = true;
+    const refused = request(spec);
+    link.isDown = false;
+    return refused;
+  };
+  track(locks.acquire("other", { waitMs: 30_000 }));
+  await clock.advance(30_000);
+  assert.deepEqual(states(), ["began"]);
+  await clock.advance(15_000);
+  assert.deepEqual(states(), ["began", "ended"]);
+});
+
 test("other shards end a shard's outage only when it is no longer used", async (t) => {
   const { clock, engine, locks, events } = await setUp(t);
   const request = engine.request.bind(engine);

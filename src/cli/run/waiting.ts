@@ -4,6 +4,7 @@ import { isoTime } from "../../jobs/calendar/time-zone.ts";
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import type { LockManager } from "../../index.ts";
 import { Failure, QuietExit } from "../exit-codes.ts";
+import { listLocks } from "../listing.ts";
 import { holderOf } from "../lock-table.ts";
 import { say, STDERR } from "../report.ts";
 import type { RunOptions } from "./options.ts";
@@ -43,16 +44,17 @@ export async function busyOr(error: unknown, locks: LockManager, options: RunOpt
  * respond.
  */
 async function describeHolder(locks: LockManager, name: string): Promise<string | undefined> {
-  const { held, pending } = await locks.query({ name, limit: LISTED }).catch(() => ({ held: [], pending: [] }));
+  const listed = await listLocks(locks, { name, limit: LISTED }).catch(() => []);
+  const held = listed.filter(({ token }) => token !== null);
   const [first] = held;
   if (first?.isReleased === true) {
     const until = isoTime(Date.now() + (first.remainingMs ?? 0));
-    return `kept until ${until} by a finished run (${holderOf(first)})`;
+    return `kept until ${until} by ${first.state === "evicted" ? "an evicted" : "a finished"} run (${holderOf(first)})`;
   }
   if (first !== undefined) {
     const others = held.length > 1 ? ` and ${held.length - 1} more` : "";
     return `held by ${holderOf(first)} since ${isoTime(first.sinceMs)}${others}`;
   }
-  const [ahead] = pending;
+  const [ahead] = listed;
   return ahead === undefined ? undefined : `${holderOf(ahead)} has been waiting since ${isoTime(ahead.sinceMs)}`;
 }

@@ -3,7 +3,6 @@ import { acceptedRisks } from "../../config/accept.ts";
 import { readOptions } from "../../config/option-table.ts";
 import { triggerPollOption } from "../../config/trigger-poll.ts";
 import { detached } from "../../runtime/context.ts";
-import { NotSupportedError } from "../../runtime/errors.ts";
 import { promiseTry } from "../../runtime/promise-try.ts";
 import { READ_BYTES } from "./manager/backlog.ts";
 import { closedForSignals, closeOnSignal } from "./manager/close-on-signal.ts";
@@ -12,6 +11,7 @@ import type { Engine, Traits } from "../contract/engine.ts";
 import { type Election, QueueElection } from "./recipes/election.ts";
 import { readHandedOver } from "./holds/hand-over.ts";
 import type { HeldLock } from "./holds/held-lock.ts";
+import { evictHolder } from "./manager/eviction.ts";
 import { internals } from "./manager/internals.ts";
 import { acquireSet, FOR_CALLBACK, inByteOrder, type LockSet } from "./recipes/lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
@@ -142,9 +142,8 @@ export class EngineLockManager {
     this.#requests.lifecycle.checkOpen();
     // No engine issues such a token, and some cannot represent it.
     if (token < 1n || token > MAX_TOKEN) return false;
-    const { backlog, engine, keeper } = this.#requests;
-    const evict = (): Promise<boolean> =>
-      graceMs === undefined ? evictWithTimeToStop(engine, name, token) : engine.evict(name, token, graceMs);
+    const { backlog, client, engine, keeper } = this.#requests;
+    const evict = (): Promise<boolean> => evictHolder(engine, client, { name, token, graceMs });
     return await keeper.during(backlog.run(READ_BYTES, evict));
   }
 
@@ -166,20 +165,6 @@ export class EngineLockManager {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-}
-
-/** A holder has stopped by the end of its lease, even if it never learns of the eviction. */
-async function evictWithTimeToStop(engine: Engine, name: string, token: bigint): Promise<boolean> {
-  const holder = (await engine.inspect(name, { holdersOnly: true })).find((entry) => entry.token === token);
-  if (holder === undefined) return false;
-  if (holder.isReleased === true) return await engine.evict(name, token, 0);
-  if (!engine.traits.minHold) {
-    throw new NotSupportedError(
-      `the ${engine.traits.engine} engine cannot reserve a lock while its evicted holder stops, so the next holder ` +
-        "could overlap with it. Pass { graceMs: 0 } to accept that.",
-    );
-  }
-  return await engine.evict(name, token, Math.ceil(holder.remainingMs ?? 0));
 }
 
 /** A method with private fields would fail behind a Proxy or `Object.create`, and be missing from a spread copy. */
