@@ -4,14 +4,15 @@
  */
 import { AsyncResource } from "node:async_hooks";
 
-class Root extends AsyncResource {
+/** The async context in which it was created. */
+export class Context extends AsyncResource {
   /** `jest --detectOpenHandles` reports every resource that does not declare itself unreferenced. */
   hasRef(): boolean {
     return false;
   }
 }
 
-const root = new Root("Holdfast");
+const root = new Context("Holdfast");
 
 /** Calls `run` in the async context in which the library was loaded. */
 export function detached<T>(run: () => T): T {

@@ -216,7 +216,8 @@ export interface Engine {
   /** Optional: storage for the records of scheduled jobs. Without it, a record is a minimum hold (`traits.minHold`). */
   readonly markers?: Markers | undefined;
   /**
-   * The time since the last loss of data that the client already knows of; `Infinity` without one. It sends no command.
+   * The time since the last loss of data that the client already knows of, on any server of the store that has `name`;
+   * `Infinity` without one. It awaits no command.
    * @internal
    */
   sinceLossMs?(name: string): Promise<number>;

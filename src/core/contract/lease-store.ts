@@ -225,6 +225,12 @@ export interface LeaseStore {
    */
   gateOf?(name: string): RecoveryGate | undefined;
   /**
+   * For a store with several gates: the time since the last loss that any of them knows of. It also starts a check of
+   * each server that may have been replaced, whose result a later call returns.
+   * @internal
+   */
+  sinceLossMs?(): number;
+  /**
    * For how long the gate would have noticed a loss of the name's records; undefined if it would not. Without this
    * method, the traits decide.
    * @internal

@@ -177,7 +177,7 @@ export class LeaseEngine implements Engine {
 
   /** @internal */
   async sinceLossMs(name: string): Promise<number> {
-    return this.#store.gateOf?.(name)?.sinceLossMs() ?? Infinity;
+    return this.#store.sinceLossMs?.() ?? this.#store.gateOf?.(name)?.sinceLossMs() ?? Infinity;
   }
 
   /** @internal */

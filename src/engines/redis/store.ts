@@ -113,6 +113,11 @@ export class RedisStore implements LeaseStore {
   }
 
   /** @internal */
+  sinceLossMs(): number {
+    return this.#recovery?.sinceLossMs() ?? Infinity;
+  }
+
+  /** @internal */
   guardedMs(name: string): number | undefined {
     return this.#recovery?.guardedMs(name);
   }

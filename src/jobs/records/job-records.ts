@@ -148,6 +148,10 @@ export class JobRecords {
     return this.#name(id);
   }
 
+  get pauseName(): string {
+    return this.#name("paused");
+  }
+
   readRun(id: string): Promise<Marker | null> {
     return this.#markers.get(this.#name(id));
   }

@@ -116,10 +116,7 @@ export class JobMemory {
     const outcome = (await records.readRun(id)) && (await records.readOutcome(id));
     // Checked last, so that it proves that those reads preceded any loss.
     const [epoch] = await openTriggerLog(requests, stop);
-    const intactMs = (await requests.engine.intactMs(records.claimName(id))) ?? Infinity;
-    // On a Cluster, the job's other records are on other masters.
-    const sinceLossMs = await requests.engine.sinceLossMs(TRIGGER_LOG);
-    if (epoch !== seen.epoch || Math.min(intactMs, sinceLossMs) < clock.monotonicMs() - seen.atMs) {
+    if (epoch !== seen.epoch || (await this.#intactMs(id)) < clock.monotonicMs() - seen.atMs) {
       this.lossFoundAtMs = clock.monotonicMs();
       this.#isHistoryInDoubt = true;
       pauses = await underCommandLock(requests, () => this.#restore(seen.pauses), stop);
@@ -131,6 +128,15 @@ export class JobMemory {
     this.#seen = { epoch, atMs, pauses };
     this.isPauseInDoubt &&= this.isPaused;
     this.firstReadAtMs = Math.min(this.firstReadAtMs, clock.monotonicMs());
+  }
+
+  /** On a Cluster, each record can have another master. Those whose records this replica remembers are checked now. */
+  async #intactMs(id: string): Promise<number> {
+    const { requests, records } = this.#job;
+    const checked = await Promise.all(
+      [records.claimName(id), records.pauseName].map((name) => requests.engine.intactMs(name)),
+    );
+    return Math.min(...checked.map((ms) => ms ?? Infinity), await requests.engine.sinceLossMs(TRIGGER_LOG));
   }
 
   /** The schedule comes last, because it lets an operator's commands find the job. */

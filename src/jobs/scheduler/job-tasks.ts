@@ -1,5 +1,5 @@
 /** The start, ticks and triggered runs that one schedule has to finish before it resolves. */
-import { AsyncResource } from "node:async_hooks";
+import { Context } from "../../runtime/context.ts";
 import type { Lanes } from "./lanes.ts";
 
 /** Never rejects. */
@@ -7,7 +7,7 @@ type Task = () => Promise<void>;
 
 export class JobTasks {
   /** A lane becomes free within the run of another job, whose lock and asynchronous context a task must not inherit. */
-  readonly #context = new AsyncResource("holdfast:schedule");
+  readonly #context = new Context("Holdfast");
   /** Arrays, because an empty set is large for something that each of thousands of schedules has. */
   #deferred: readonly Task[] = [];
   #running: readonly Promise<void>[] = [];

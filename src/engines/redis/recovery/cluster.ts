@@ -27,6 +27,17 @@ export class ClusterRecovery implements Recovery {
     return this.#masterOf(name).gate;
   }
 
+  /** A restart or a failover ends the master's connection, and an idle client would never open another. */
+  sinceLossMs(): number {
+    const connected = this.#redis.connectedMasters();
+    const ages = this.#redis.masters().map((address) => {
+      const { gate } = this.#masterAt(address);
+      if (!connected.includes(address) || gate.nextCheckAtMs === -Infinity) gate.prefetch();
+      return gate.sinceLossMs();
+    });
+    return Math.min(...ages);
+  }
+
   guardedMs(name: string): number | undefined {
     return this.#masterOf(name).guardedMs();
   }

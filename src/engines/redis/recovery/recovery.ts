@@ -8,6 +8,8 @@ export interface Recovery {
   /** Called for each new connection, which may lead to another server. */
   checkConnection(connection: NewConnection): Promise<void>;
   gateOf(name: string): RecoveryGate;
+  /** See `LeaseStore.sinceLossMs`. */
+  sinceLossMs(): number;
   /** See `LeaseStore.guardedMs`. */
   guardedMs(name: string): number | undefined;
   /** The further arguments with which request.lua notices a flush of the server that has `key`. */

@@ -61,6 +61,10 @@ export class ServerRecovery implements Recovery {
     return this.#gate;
   }
 
+  sinceLossMs(): number {
+    return this.#gate.sinceLossMs();
+  }
+
   guardedMs(): number | undefined {
     return this.#marker.guardedMs();
   }
