@@ -3,8 +3,12 @@ import { spawnSync } from "node:child_process";
 import { globSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 
-/** Modules that are imported only when needed. */
-const SOURCES = ["src/**/*.ts", "engine-kit/peer-process.ts"];
+/** Modules that are imported only when needed, and programs that tests kill before they can save their own cache. */
+const SOURCES = [
+  "src/**/*.ts",
+  "engine-kit/peer-process.ts",
+  "test/{clients,connection,core,engines,faults,integrations,jobs,scenarios,upgrade}/**/*{-program,worker}.ts",
+];
 
 /**
  * Strips and compiles `files` and their imports in one process. Otherwise each process would load the type stripper for

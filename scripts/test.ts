@@ -36,8 +36,15 @@ import { counts, findingsOf, summary } from "./test-runner/summary.ts";
 const FAST_FILES =
   /^test\/(core|jobs(?!\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory(-loss)?|web-locks)\./;
 /** Simulations, models, compilers and checks of histories. They use no server, and no real timer decides their result. */
-const UNTIMED_FILES =
-  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(consumers\/declarations|jobs\/(cron|outages|scheduler|schedule-properties)|core\/(recipes\/model|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
+const UNTIMED_FILES = [
+  /^test\/(simulation|types|project|testing)\//,
+  /^test\/engine-kit\/history\/(?!recorder)/,
+  /^test\/consumers\/declarations\./,
+  /^test\/core\/(feature-pairs|interrupted-steps|operations-model|recipes\/model|temporary-conditions|waiting)\./,
+  /^test\/engines\/sqlite\/(leases|queue)\./,
+  /^test\/jobs\/(ambiguous-schedules|catch-up|cron|incident-properties|intervals|many-schedules|off-tick)\./,
+  /^test\/jobs\/(operating|outages|periods|schedule-properties|scheduler|tick-record)\./,
+];
 /** With `--all`, these saturate the machine for minutes, and their verdicts assume that nothing else does. */
 const SOLITARY_FILES = [
   "test/conformance/dynamodb-moto-long.test.ts",
@@ -82,6 +89,10 @@ function matches(file: string, word: string): boolean {
       .filter(Boolean)
       .join("/")}/`;
   return parts(file).includes(parts(word));
+}
+
+function isUntimed(file: string): boolean {
+  return UNTIMED_FILES.some((pattern) => pattern.test(file));
 }
 
 /** The most expensive files start first, so that the others fill the gaps. Files that never wait keep the CPUs busy at the end. */
@@ -149,7 +160,7 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
   async function runAndReport(file: string, isBackground: boolean): Promise<void> {
     const flags = [
       ...(isBackground ? [LOW_PRIORITY] : []),
-      ...(UNTIMED_FILES.test(file) ? [UNTRACKED_PROMISES] : []),
+      ...(isUntimed(file) ? [UNTRACKED_PROMISES] : []),
       ...(values.stall ? [INJECT_STALLS] : []),
     ];
     running.push(file);
@@ -165,7 +176,7 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
   const planned = files.map((path) => ({
     path,
     isLong: isLong(path),
-    isUntimed: UNTIMED_FILES.test(path) && !isLong(path),
+    isUntimed: isUntimed(path) && !isLong(path),
     runsAlone: values.all && SOLITARY_FILES.includes(path),
   }));
   await schedule(planned, runAndReport, values.jobs === undefined ? undefined : Number(values.jobs));

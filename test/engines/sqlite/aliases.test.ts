@@ -9,9 +9,9 @@ import { describe, test } from "node:test";
 import { temporaryDirectory } from "../../../servers/exit-cleanup.ts";
 import { requireFacility } from "../../../servers/facilities.ts";
 import { connect, diagnose } from "../../../src/index.ts";
+import { MAIN } from "../../built.ts";
 
 requireFacility("posix");
-const CLI = join(import.meta.dirname, "../../../src/cli/main.ts");
 const REFUSED = /in use under another path.*whole directory/;
 const ACCEPT = "?accept=directory";
 
@@ -25,7 +25,7 @@ async function paths() {
 
 /** Runs a shell line under the lock `x`. With `source`, that file is first mounted at `path`, as a container's would be. */
 function run(path, line, source, query = ACCEPT) {
-  const command = [process.execPath, CLI, "run", "x", "--url", `sqlite:${path}${query}`, "-q", "-c", line];
+  const command = [process.execPath, MAIN, "run", "x", "--url", `sqlite:${path}${query}`, "-q", "-c", line];
   const user = process.getuid() === 0 ? [] : ["--map-root-user"];
   const mount = 'touch "$2" && mount --bind "$1" "$2" && shift 2 && exec "$@"';
   const [program, ...args] =
@@ -76,7 +76,7 @@ describe("by default", { concurrency: true }, () => {
     symlinkSync(dirname(a), link);
     const statusOf = (path, PWD) => {
       const env = { ...process.env, __NEXT_PRIVATE_STANDALONE_CONFIG: "{}", PWD };
-      return spawnSync(process.execPath, [CLI, "ls", "--url", `sqlite:${path}`], { cwd: dirname(a), env }).status;
+      return spawnSync(process.execPath, [MAIN, "ls", "--url", `sqlite:${path}`], { cwd: dirname(a), env }).status;
     };
     const [moved, absolute] = [statusOf("locks.db", dirname(b)), statusOf(a, dirname(b))];
     assert.deepEqual([moved, absolute, statusOf("locks.db", link)], [78, 0, 0]);

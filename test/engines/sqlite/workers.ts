@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { Worker as Thread } from "node:worker_threads";
+import { SOURCE_FLAGS } from "../../../scripts/test-runner/node-flags.ts";
 import { requireFacility } from "../../../servers/facilities.ts";
 import { eventually } from "../../../engine-kit/expect.ts";
 import type { AcquireOptions } from "../../../src/index.ts";
@@ -138,7 +139,7 @@ export function startProcess(
   through: readonly string[] = [],
   env: NodeJS.ProcessEnv = {},
 ): WorkerProcess {
-  const [program, ...before] = [...through, process.execPath, PROGRAM];
+  const [program, ...before] = [...through, process.execPath, ...SOURCE_FLAGS, PROGRAM];
   const child = spawn(program, before, {
     stdio: ["ignore", "inherit", "inherit", "ipc"],
     env: { ...process.env, ...env },
