@@ -11,6 +11,7 @@ import { redlock } from "../../src/engines/redlock/index.ts";
 import { connect } from "../../src/index.ts";
 import { temporaryConditionOf } from "../../src/runtime/temporary-condition.ts";
 import { sample } from "../support/extent.ts";
+import { longTest } from "../support/long-test.ts";
 
 const CALLS = 400;
 /** The attempts that are not limited, and a few for the connections that carry wake-ups. */
@@ -74,7 +75,7 @@ async function assertLimited(t, node, read, expected) {
   if (bound >= CALLS) t.skip("the machine was too slow to tell a limit from one connection per call");
 }
 
-for (const [title, engine] of sample(Object.entries(ENGINES), 2)) {
+for (const [title, engine] of sample(Object.entries(ENGINES))) {
   const { start, count = 1, target = ([url]) => url, condition, refuse, accept } = engine;
 
   test(title, async (t) => {
@@ -97,7 +98,7 @@ for (const [title, engine] of sample(Object.entries(ENGINES), 2)) {
   });
 }
 
-test("MongoDB goes down while the manager has no client", async (t) => {
+longTest("MongoDB goes down while the manager has no client", async (t) => {
   const { start, refuse } = ENGINES.MongoDB;
   const server = await start();
   t.after(() => server.stop());

@@ -34,5 +34,5 @@ function passingOn({ name }, n = 0) {
 test("the type of every export can be named", () => assertCompiles(entryPoints().map(passingOn).join("\n")));
 
 // The compiler finds a name only in the entry points that the program imports.
-for (const entry of sample(entryPoints(), 2))
+for (const entry of sample(entryPoints()))
   test(`${entry.name} needs no other entry point for that`, () => assertCompiles(passingOn(entry)));

@@ -39,7 +39,7 @@ describe("consumers", { concurrency: 2 }, () => {
     EVERY_ENGINE,
     ...sample(
       QUICK.filter((each) => each !== EVERY_ENGINE),
-      3,
+      2,
     ),
   ]) {
     let installed: Promise<InstalledConsumer> | undefined;

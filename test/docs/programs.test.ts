@@ -6,6 +6,7 @@ import { basename, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { MAIN } from "../built.ts";
+import { sample } from "../support/extent.ts";
 import { asProgram, ROOT } from "./examples.ts";
 
 const execute = promisify(execFile);
@@ -40,7 +41,7 @@ test("the example programs compile", () => {
 });
 
 void describe("the example programs print their documented output", { concurrency: 2 }, () => {
-  for (const program of programs) {
+  for (const program of sample(programs, 3)) {
     void test(program, async () => {
       const [, promised = ""] = readFileSync(join(ROOT, program), "utf8").split(/^(?:\/\/|#) Prints:\n/m);
       const cwd = mkdtempSync(join(directory, "cwd-"));

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AWS_LIMITS } from "../core/record/memory-backend.ts";
 import { sample } from "../support/extent.ts";
+import { longTest } from "../support/long-test.ts";
 import { DYNAMODB, DYNAMODB_ROUND_TRIP_MS, election, Fleet, namesOf } from "./fleet.ts";
 
 const SHORT_LEASE = { ttlMs: 10_000 };
@@ -76,7 +77,7 @@ test("holders keep their permits while other clients use up the reads of their i
   assert.deepEqual([fleet.failures, fleet.server.usage.read], [[], read]);
 });
 
-test("100 idle standbys use less than a fifth of the reads, and are served in order", async () => {
+longTest("100 idle standbys use less than a fifth of the reads, and are served in order", async () => {
   const { fleet, leader, standbys } = await election(DYNAMODB, DYNAMODB_ROUND_TRIP_MS, 100, { everyMs: 50 });
   await fleet.run(12_000);
   const { read } = fleet.server.usage;

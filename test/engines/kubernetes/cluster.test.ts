@@ -12,6 +12,7 @@ import { diagnose } from "../../../src/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import { threaded } from "../../../src/thread/index.ts";
 import { MAIN } from "../../built.ts";
+import { sample } from "../../support/extent.ts";
 import { ELECTION_ROLE, problems, stage, until } from "./stage.ts";
 
 const source = (path: string) => JSON.stringify(new URL(`../../../src/${path}`, import.meta.url).href);
@@ -400,7 +401,7 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
     assert.deepEqual(await problems(url), ["broken connection"]);
   });
 
-  for (const verb of ["get", "create", "patch", "list", "watch", "delete"]) {
+  for (const verb of sample(["get", "create", "patch", "list", "watch", "delete"])) {
     test(`without the verb ${verb}, doctor gives advice and its verdict matches the outcome`, async (t) => {
       const { open, url } = await stage(t, [verb]);
       const found = await problems(url);

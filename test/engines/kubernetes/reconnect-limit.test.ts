@@ -11,6 +11,7 @@ import { Api } from "../../../src/engines/kubernetes/api.ts";
 import { resolveOptions } from "../../../src/engines/kubernetes/options.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { until } from "../../faults/suite/server-faults.ts";
+import { longTest } from "../../support/long-test.ts";
 
 /** More than the failures that the limit allows. */
 const CALLS = 200;
@@ -69,7 +70,7 @@ test("calls to a server that drops every connection share their attempts, and re
   assert.deepEqual((await read()).object, LEASE);
 });
 
-test("a reset of many busy connections fails no call", async (t) => {
+longTest("a reset of many busy connections fails no call", async (t) => {
   const { clock, read, stub } = await stage(t);
   stub.isSilent = true;
   const reads = Promise.all(Array.from({ length: CALLS }, () => read()));
