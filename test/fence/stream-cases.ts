@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { sql } from "kysely";
 import { fencedTransaction, sqlFence } from "../../src/fence/index.ts";
-import { longRows, sample } from "../support/extent.ts";
+import { longRows } from "../support/extent.ts";
 import { isLockTimeout } from "./drivers.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { openClient, timeout } from "./stall-cases.ts";
@@ -45,7 +45,7 @@ export function streamCases(title, url) {
   }
 
   describe(`${title}: a holder that stops during a stream`, { concurrency: true, timeout }, () => {
-    for (const library of sample(Object.keys(STREAMS), 2)) {
+    for (const library of Object.keys(STREAMS)) {
       for (const [size, rows] of Object.entries({ small: ROWS, large: WIDE_ROWS })) {
         test(`of ${library} with a ${size} result is ended by its successor, and then rejects`, async (t) => {
           const { held, resume, locks, options } = await stopInStream(t, { library, rows });
