@@ -59,18 +59,19 @@ export class HoldKeeper {
     return work;
   }
 
-  /** Settles like `work`, or resolves after `limitMs` while it continues. */
-  awaitAtMost(limitMs: number, work: Promise<void>): Promise<void> {
-    if (limitMs === Infinity) return work;
+  /** Settles like `work`, or resolves after `limitMs` while it continues. Calls `onSettled` when `work` ends. */
+  awaitAtMost(limitMs: number, work: Promise<void>, onSettled?: (isResolved: boolean) => void): Promise<void> {
     return new Promise((resolve, reject) => {
       const alarm = this.alarms.set(this.clock.monotonicMs() + limitMs, resolve);
       work.then(
         () => {
           alarm.cancel();
+          onSettled?.(true);
           resolve();
         },
         (error: unknown) => {
           alarm.cancel();
+          onSettled?.(false);
           reject(error);
         },
       );

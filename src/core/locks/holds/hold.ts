@@ -353,12 +353,10 @@ export class Hold {
   #leave(confirmed: Promise<void>): Promise<void> {
     const lease = this.lease();
     const allowExit = this.#keeper.stayAlive();
-    const onConfirmed = (): void => {
+    const release = this.#keeper.awaitAtMost(this.beginCleanup(), confirmed, (isConfirmed) => {
       allowExit();
-      this.#contact.endRelease(lease);
-    };
-    confirmed.then(onConfirmed, allowExit);
-    const release = this.#keeper.awaitAtMost(this.beginCleanup(), confirmed);
+      if (isConfirmed) this.#contact.endRelease(lease);
+    });
     this.#release = release;
     const hasExpired = lost.hasSubscribers && this.remainingMs() === 0 && this.#state === "held";
     if (!this.#enter("released")) return release;

@@ -1,6 +1,6 @@
 /** How a request becomes a held lock: validation, waiting and delivery. The manager and every recipe use it. */
 import { hostname } from "node:os";
-import { isCausedBy, SharedSignals, unlessAborted } from "../../../runtime/abort.ts";
+import { SharedSignals, unlessAborted } from "../../../runtime/abort.ts";
 import { Backoff } from "../../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../../contract/engine.ts";
@@ -19,6 +19,7 @@ import { type Call, expiredStoreWaitMs, timeoutError, Wait } from "../../outage/
 import { Backlog, requestBytes } from "./backlog.ts";
 import { type AcquireEvent, acquiring, running, traced } from "../channels.ts";
 import { canDeadlock, DeadlockDetector } from "../deadlocks/deadlocks.ts";
+import { unlessLost } from "../holds/callback-result.ts";
 import { isDeliverable } from "../holds/freshness.ts";
 import { handleFor, type HeldLock } from "../holds/held-lock.ts";
 import { withEnclosing, withLabel } from "../codec.ts";
@@ -348,29 +349,12 @@ export class Requests {
   }
 
   /** Runs `run` under a hold. A loss takes precedence over its result, and its error becomes the loss's cause. */
-  async runInside<T>(
-    hold: Hold,
-    handle: HeldLock,
-    reentrant: boolean,
-    run: (lock: HeldLock) => T,
-  ): Promise<Awaited<T>> {
+  runInside<T>(hold: Hold, handle: HeldLock, reentrant: boolean, run: (lock: HeldLock) => T): Promise<Awaited<T>> {
     hold.noteCallback();
     const inside = (): Promise<Awaited<T>> =>
       this.nesting.inside(hold, handle, reentrant, this.lifecycle.beginWork(), run);
-    let outcome: { readonly value: Awaited<T> } | { readonly error: unknown };
-    try {
-      const { hasSubscribers } = running;
-      outcome = { value: await (hasSubscribers ? traced(running, { hold: hold.event }, inside, () => {}) : inside()) };
-    } catch (error) {
-      outcome = { error };
-    }
-    const loss = hold.loss === undefined && hold.isHeld() ? undefined : await hold.lossAtEnd();
-    if (loss !== undefined) {
-      if ("error" in outcome && !isCausedBy(outcome.error, loss)) loss.cause = outcome.error;
-      throw loss;
-    }
-    if ("error" in outcome) throw outcome.error;
-    return outcome.value;
+    const ended = running.hasSubscribers ? traced(running, { hold: hold.event }, inside, () => {}) : inside();
+    return unlessLost(hold, ended);
   }
 
   /**
