@@ -84,6 +84,7 @@ const ELECTIONS = [
 
 /** The argument, the last valid value, the first invalid one, the message, and the entry points. */
 const LIMITS = [
+  ["name", "€".repeat(170), "€".repeat(171), /512 bytes/, NAMED],
   ["name", "é".repeat(256), `${"é".repeat(256)}a`, /512 bytes/, NAMED],
   ["name", "a", "", /empty/, NAMED],
   ["count", 1_000, 1_001, /1000 names/, [(locks, _, { count }) => locks.acquireAll(names(count))]],

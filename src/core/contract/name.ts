@@ -2,6 +2,8 @@
 import type { Clock } from "../../runtime/clock.ts";
 
 export const MAX_NAME_BYTES = 512;
+/** In UTF-8, per UTF-16 code unit. */
+const MAX_BYTES_PER_UNIT = 3;
 
 /**
  * Returns an error message unless the name is 1 to 512 bytes of well-formed Unicode. Engines must encode any such name
@@ -10,6 +12,7 @@ export const MAX_NAME_BYTES = 512;
 export function nameProblem(name: string): string | undefined {
   if (name.length === 0) return "a lock name must not be empty";
   if (!name.isWellFormed()) return "a lock name must be well-formed Unicode (it has a lone surrogate)";
+  if (name.length * MAX_BYTES_PER_UNIT <= MAX_NAME_BYTES) return undefined;
   const bytes = Buffer.byteLength(name);
   if (bytes > MAX_NAME_BYTES) {
     return `a lock name must be at most ${MAX_NAME_BYTES} bytes in UTF-8; received ${bytes}. Hash the long part.`;

@@ -257,7 +257,8 @@ export class PendingRequest implements Delivery {
     const refusal = answer.state === "held" ? undefined : this.#gate?.refusal(this.spec.ttlMs);
     // The holder that the store reports may only be waiting at the gate.
     if (refusal !== undefined && answer.state === "busy") return this.abandon(refusal);
-    const isPaused = refusal !== undefined || this.#connection.clock.monotonicMs() < this.#pausedUntilMs;
+    const now = this.#now();
+    const isPaused = refusal !== undefined || now.monoMs < this.#pausedUntilMs;
     if (!isPaused && answer.state !== "held") this.spec.progress?.queued(this.#holder);
     if (answer.state === "busy" || answer.state === "gone") {
       this.#enter("ended");
@@ -266,7 +267,6 @@ export class PendingRequest implements Delivery {
       this.#outcome.resolve(answer.state === "busy" ? "busy" : "lapsed");
       return;
     }
-    const now = this.#now();
     this.#heardAtMs = now.monoMs;
     // A store that says when the lease began applies commands in this process, so no late copy can reach it.
     if (answer.from === undefined && remainingMs(this.#lease, now) <= 0) this.#trustsWakeups = false;
