@@ -26,6 +26,20 @@ test("random operations give the same results and the same order as on a Map and
   assert.deepEqual([...map.keys(), ...map.values()], [...expectedMap.keys(), ...expectedMap.values()]);
 });
 
+test("a map that becomes empty stays usable, also during an iteration", () => {
+  const map = new TransientMap();
+  map.set(0, "first");
+  assert.deepEqual([map.delete(1), map.size, map.delete(0), map.size], [false, 1, true, 0]);
+  map.set(0, "again");
+  const seen = [];
+  for (const key of map.keys()) {
+    seen.push(key);
+    map.delete(key);
+    if (key < 2) map.set(key + 1, "next");
+  }
+  assert.deepEqual(seen, [0, 1, 2]);
+});
+
 test("an iteration sees the entries that are added and deleted during it, also across an await", async () => {
   const map = new TransientMap();
   map.set(0, "kept");
