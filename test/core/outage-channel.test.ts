@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
+import { EngineUnavailableError } from "../../src/index.ts";
 import { createWorld, track, watchWarnings } from "./unreliable-store.ts";
 
 async function setUp(t, defaults = {}) {
@@ -112,4 +113,17 @@ test("other shards end a shard's outage only when it is no longer used", async (
   await clock.advance(15_000);
   await locks.request("up", () => {});
   assert.deepEqual(seen(), ["down began", "down ended"]);
+});
+
+test("one request that keeps failing is no outage while the store serves others", async (t) => {
+  const { clock, engine, locks, states } = await setUp(t);
+  const request = engine.request.bind(engine);
+  engine.request = (spec, signal) =>
+    spec.name === "failing" ? Promise.reject(new EngineUnavailableError("refused")) : request(spec, signal);
+  track(locks.acquire("failing"));
+  for (let round = 0; round < 20; round++) {
+    await clock.advance(500);
+    await locks.request("served", () => {});
+  }
+  assert.deepEqual(states(), []);
 });
