@@ -9,7 +9,7 @@ import { test } from "node:test";
 
 /** On Node.js 24. */
 const RECORDED_BYTES = { request: 22_900, acquire: 17_300, tryAcquire: 17_400, semaphore: 21_700, acquireAll: 68_500 };
-/** An `AbortController` or two more async functions per lock exceed it. Other versions allocate differently. */
+/** Other versions allocate differently; Node.js 22 needs up to 40% more. */
 const MARGIN = process.versions.node.startsWith("24.") ? 1.05 : 1.5;
 
 test("no kind of call allocates more than recorded", () => {

@@ -28,6 +28,18 @@ test("a removed listener is not called", () => {
   stop.abort("reason");
 });
 
+test("a request on a lease engine creates no signal, even if it waits", async (t) => {
+  const { clock, join } = createWorld();
+  const { locks } = await join();
+  const { mock } = t.mock.getter(Stop.prototype, "signal");
+  const holder = await locks.acquire("a");
+  const waiter = track(locks.request("a", { waitMs: 1_000, signal: new AbortController().signal }, () => {}));
+  await clock.advance(100);
+  await holder.release();
+  await clock.settle();
+  assert.deepEqual([waiter.status, mock.callCount()], ["resolved", 0]);
+});
+
 test("an override of request receives a real signal, which ends its wait", async () => {
   const signals = [];
   class Subclass extends LeaseEngine {
