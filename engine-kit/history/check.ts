@@ -84,7 +84,7 @@ function* judge(
   for (const operations of groupBy(history.operations, ({ name }) => name).values()) {
     yield* exclusion(operations, broken);
     yield* tokens(operations, broken);
-    yield* ownership(operations, disturbed, recordsRevocations);
+    yield* ownership(operations, history.operations, disturbed, recordsRevocations);
     yield* order(operations);
     if (passesOnWithinMs === undefined) continue;
     yield* progress(operations, history, disturbed, passesOnWithinMs, stalls);

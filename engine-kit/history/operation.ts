@@ -116,6 +116,24 @@ export function isUnrequestedLoss({ lost, eviction }: Operation): boolean {
   return eviction === undefined || eviction.startedAtMs > lost.atMs;
 }
 
+/** A process records a loss and the nested ones that follow from it in one turn. */
+const SAME_TURN_MS = 100;
+
+/** Whether a nested lock ended with another lock of its process. The checks judge that other loss instead. */
+export function followsEnclosingLoss(inner: Operation, operations: readonly Operation[]): boolean {
+  const { lost, process, requestedAtMs } = inner;
+  if (lost?.why !== "enclosing-lost") return false;
+  return operations.some(
+    (outer) =>
+      outer !== inner &&
+      outer.process === process &&
+      (outer.grantedAtMs ?? Infinity) <= requestedAtMs &&
+      outer.lost !== undefined &&
+      outer.lost.atMs <= lost.atMs &&
+      lost.atMs - outer.lost.atMs <= SAME_TURN_MS,
+  );
+}
+
 /** The requests of each group, as if they were direct requests for one mutex. */
 export function groupsAsMutexes(operations: readonly Operation[]): Operation[][] {
   const members = operations.flatMap((operation): Operation[] =>

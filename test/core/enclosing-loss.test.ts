@@ -186,3 +186,19 @@ test("a long enclosing name is truncated at a character, and marked", async () =
   assert.deepEqual([inside.isTruncated, inside.name.isWellFormed(), label], [true, true, "a\tb"]);
   assert.ok(inside.name.length > 30 && name.startsWith(inside.name));
 });
+
+test("a callback does not start if the enclosing lease has expired before its alarm could run", async (t) => {
+  const { clock, locks } = await setUp();
+  let inner;
+  const work = () => {
+    inner = track(locks.request("inner", { ttlMs: 60_000 }, () => assert.fail("it has started")));
+    // The event loop is blocked, so time passes without a timer.
+    const laterMs = clock.monotonicMs() + 4_000;
+    clock.jumpWall(4_000);
+    t.mock.method(clock, "monotonicMs", () => laterMs);
+    return forever();
+  };
+  track(locks.request("outer", work));
+  await clock.settle();
+  assert.deepEqual([inner.value.reason, inner.value.cause.reason], ["enclosing-lost", "expired"]);
+});

@@ -121,7 +121,6 @@ class Drill {
   /** Twice replaces the replica that is running the long job. A third run finishes the same tick. */
   async #deployDuringExport(): Promise<void> {
     const exports = (column: string) => this.column(`SELECT ${column} FROM exports ORDER BY rowid`);
-    // A replica exits only when its export returns. By then, the next export is too near its end to be interrupted.
     const exits: Promise<Replica>[] = [];
     for (const index of [0, 1]) {
       await eventually(2 * RECOVERY_TIMEOUT_MS, "an export starts", () => exports("pid").length > index);

@@ -3,10 +3,13 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-const SHUTDOWN = "// 1. The signal";
+const SHUTDOWN = "locks.closeOnSignal(";
 const FIRST_TICK_MS = 10_000;
 
-/** It ticks every minute, and does nothing once one export has finished. */
+/**
+ * It ticks every minute, and does nothing once one export has finished. An interrupted export leaves its lease to expire,
+ * which is short enough for three runs of one tick.
+ */
 export function addExportJob(directory: string): void {
   const second = new Date(Date.now() + FIRST_TICK_MS).getUTCSeconds();
   const job = `
@@ -14,7 +17,7 @@ const { scheduleJob } = await import("holdfast");
 const db = database.connection;
 db.exec("CREATE TABLE IF NOT EXISTS exports (tick TEXT, pid INTEGER, finished INTEGER)");
 const onError = (error) => app.log.error(error, "export interrupted");
-const options = { cron: "${second} * * * * *", retryFailed: true, onError, signal: stop.signal };
+const options = { cron: "${second} * * * * *", retryFailed: true, onError, ttlMs: 10_000 };
 void scheduleJob(locks, "export", options, async (lock, tick) => {
   if (db.prepare("SELECT 1 FROM exports WHERE finished").get()) return;
   const { lastInsertRowid } = db.prepare("INSERT INTO exports VALUES (?, ?, 0)").run(tick.key, process.pid);

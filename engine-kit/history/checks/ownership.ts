@@ -1,5 +1,5 @@
 /** S4: only the request itself ends its hold. */
-import { isUnrequestedLoss, type Operation } from "../operation.ts";
+import { followsEnclosingLoss, isUnrequestedLoss, type Operation } from "../operation.ts";
 import type { Timeline } from "../timeline.ts";
 import { describe, duration, type Violation } from "../violation.ts";
 
@@ -11,6 +11,7 @@ const WANTED = new Set(["stolen", "evicted", "max-hold", "closed"]);
 /** A lock that was lost before its deadline without a fault must have been released by another client. O(n log d). */
 export function* ownership(
   operations: readonly Operation[],
+  ofAllNames: readonly Operation[],
   disturbed: Timeline,
   recordsRevocations: boolean,
 ): Generator<Violation> {
@@ -18,6 +19,7 @@ export function* ownership(
     const { grantedAtMs, untilMs, lost, releasingAtMs, name } = operation;
     if (grantedAtMs === undefined || lost === undefined) continue;
     if (WANTED.has(lost.why) && !(recordsRevocations && isUnrequestedLoss(operation))) continue;
+    if (followsEnclosingLoss(operation, ofAllNames)) continue;
     if (lost.atMs >= untilMs - TOLERANCE_MS || lost.atMs > (releasingAtMs ?? Infinity)) continue;
     if (disturbed.overlapping(grantedAtMs, lost.atMs) !== undefined) continue;
     const early = duration(untilMs - lost.atMs);

@@ -1,6 +1,6 @@
 /** A hold lasts as long as it should: through tolerated faults, for its minimum, and not past an eviction. */
 import { exclusion } from "../checks/exclusion.ts";
-import { holdEndMs, isUnrequestedLoss, type Operation } from "../operation.ts";
+import { followsEnclosingLoss, holdEndMs, isUnrequestedLoss, type Operation } from "../operation.ts";
 import { describe, duration, type Violation } from "../violation.ts";
 import { CLOCK_RATE, type Evidence } from "./evidence.ts";
 
@@ -15,6 +15,7 @@ export function* retention(evidence: Evidence, recordsRevocations: boolean): Gen
     const { process, name, grantedAtMs = Infinity, lost, releasingAtMs = Infinity, killedAtMs = Infinity } = operation;
     const isIntended = operation.eviction !== undefined || (lost !== undefined && INTENDED.has(lost.why));
     if (isIntended && !(recordsRevocations && isUnrequestedLoss(operation))) continue;
+    if (followsEnclosingLoss(operation, evidence.history.operations)) continue;
     const leaseMs = evidence.longestLeaseMs(operation);
     const isLost = lost !== undefined && lost.atMs <= Math.min(releasingAtMs, killedAtMs);
     const toMs = isLost ? lost.atMs : Math.min(releasingAtMs, killedAtMs, evidence.history.endMs);

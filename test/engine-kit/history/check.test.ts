@@ -148,6 +148,20 @@ void describe("S4", () => {
   const lost = (why: string, atMs: number): Story =>
     story().holds("a", [10, 500]).tell("a", atMs, { kind: "lost", id: "a", why }).releases("a", 600);
 
+  void test("a nested lock may end with its enclosing lock, but not without it", () => {
+    const nested = (outerLostMs: number): Story =>
+      story()
+        .holds("a", [5, 500], { id: "outer", name: "outer" })
+        .holds("a", [10, 500])
+        .tell("a", outerLostMs, { kind: "lost", id: "outer", why: "max-hold" })
+        .tell("a", 200, { kind: "lost", id: "a", why: "enclosing-lost" })
+        .releases("a", 600)
+        .releases("a", 600, 600, "outer");
+    assert.deepEqual(nested(199).verdict(), {});
+    assert.deepEqual(nested(50).verdict(), { S4: 1 });
+    assert.deepEqual(nested(300).verdict(), { S4: 1 });
+  });
+
   void test("a loss at the deadline is valid, and an earlier one is not", () => {
     assert.deepEqual(lost("expired", 500).verdict(), {});
     assert.deepEqual(lost("expired", 200).verdict(), { S4: 1 });
