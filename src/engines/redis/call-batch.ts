@@ -43,7 +43,8 @@ export class CallBatch {
 
   /** Must be called once. If one name may have caused a failure, the calls are repeated separately. */
   send(): void {
-    const calls = this.#calls;
+    // A name can refer to its batch for long, which must not keep the other names' requests from being collected young.
+    const calls = this.#calls.splice(0);
     const { resolve } = this.#answers;
     const runAlone = (call: Call): Promise<unknown> => this.#run([call]).then(([answer]) => answer, toEngineError);
     this.#run(calls).then(resolve, (error: unknown) => {
