@@ -1,5 +1,6 @@
 /** Browser replacements for Node's globals, which the bundler injects. */
 import { Buffer } from "buffer/";
+import * as nodeModules from "./node-modules.ts";
 
 const waiting: (() => void)[] = [];
 const turns = new MessageChannel();
@@ -26,6 +27,7 @@ const process = {
   env: {},
   pid: 1,
   versions: {},
+  getBuiltinModule: (): typeof nodeModules => nodeModules,
   hrtime: (): [number, number] => [0, 0],
   emitWarning: (): void => {},
   getActiveResourcesInfo: (): string[] => waiting.map(() => "Immediate"),
