@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { syncBuiltinESMExports } from "node:module";
+import os, { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { within } from "../../engine-kit/expect.ts";
@@ -49,3 +50,13 @@ test(
     assert(naps.length <= 1 && naps.every((seconds) => Number(seconds) <= 0.45), `it slept for ${naps.join(", ")} s`);
   },
 );
+
+test("the countdown does not depend on os.uptime, which Bun and Deno round", needsClock, async (t) => {
+  const uptime = t.mock.method(os, "uptime", () => 0);
+  syncBuiltinESMExports();
+  t.after(() => {
+    uptime.mock.restore();
+    syncBuiltinESMExports();
+  });
+  await expireWith(t, "sleep", 'exec sleep "$1"', { leaseMs: 500, killAfterMs: 100 });
+});

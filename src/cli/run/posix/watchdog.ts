@@ -99,7 +99,7 @@ export class ShellWatchdog implements Watchdog {
     // resumes.
     if (this.#leaseEndsMs === undefined || !pipe?.writable || pipe.writableNeedDrain) return;
     // The uptime is read first, so that a pause between the two clocks cannot postpone the deadline.
-    const uptimeMs = uptime() * 1_000;
+    const uptimeMs = scriptClockMs();
     pipe.write(countdownLine(uptimeMs, this.#leaseEndsMs - systemClock.monotonicMs(), this.#options, this.#signaled));
   }
 
@@ -107,6 +107,16 @@ export class ShellWatchdog implements Watchdog {
   #kill(): void {
     const pid = this.#child?.pid;
     if (pid !== undefined) kill(-pid, "SIGKILL");
+  }
+}
+
+/** The script's own clock, because Bun and Deno round `uptime` up to seconds. */
+function scriptClockMs(): number {
+  try {
+    return Number.parseFloat(readFileSync("/proc/uptime", "utf8")) * 1_000;
+  } catch {
+    // Without that file, the script ignores the value.
+    return uptime() * 1_000;
   }
 }
 
