@@ -31,6 +31,7 @@ async function handoffDelays({ clock, client, marker }, count, holdMs) {
 
 for (const [count, holdMs] of [
   [4, 700],
+  [5, 1_600],
   [12, 1_300],
 ]) {
   test(`no check delays a handoff after a wait of ${(count - 1) * holdMs} ms`, async (t) => {
@@ -90,3 +91,28 @@ test("a candidate behind one leader causes no checks, and a manager stops them s
   await clock.advance(5_000);
   assert.equal(await checksDuring(60_000), 0);
 });
+
+for (const [termMs, expectsChecks] of [
+  [15_000, false],
+  [2_000, true],
+]) {
+  test(`a waiter behind holders that change every ${termMs} ms causes ${expectsChecks ? "" : "no "}checks`, async (t) => {
+    const { clock, client, marker } = createServer(t);
+    const holders = await Promise.all(Array.from({ length: 6 }, () => client(SHORT_LEASE)));
+    // The holders check once at each handoff, and while they wait, so the waiter's share is a difference.
+    const checksOfQueue = async (name, waiter) => {
+      await clock.advance(10_000);
+      const before = marker.checks;
+      for (const { locks } of holders) void locks.request(name, () => sleep(clock, termMs));
+      const controller = new AbortController();
+      if (waiter) track(waiter.locks.acquire(name, { signal: controller.signal }));
+      await clock.advance(5.5 * termMs);
+      controller.abort();
+      await clock.advance(termMs);
+      return marker.checks - before;
+    };
+    const waiter = await client(SHORT_LEASE);
+    const share = (await checksOfQueue("a", waiter)) - (await checksOfQueue("b", undefined));
+    assert.equal(share > 0, expectsChecks, `${share} checks`);
+  });
+}

@@ -21,6 +21,8 @@ export class GateUpkeep {
   readonly #gateOf: GateOf;
   /** The waiters that expect a handoff, and until when. Monotonic. */
   readonly #waiters = new TransientMap<RequestSpec, number>();
+  /** When a waiter last saw a new holder. Monotonic. */
+  readonly #movedAtMs = new WeakMap<RequestSpec, number>();
   #lastHandoffMs = -Infinity;
   #alarm: Alarm | undefined;
 
@@ -32,15 +34,15 @@ export class GateUpkeep {
 
   /** A request has joined a queue. It expects a handoff if this client has just had one. */
   queued(spec: RequestSpec): void {
-    if (this.#clock.monotonicMs() < this.#lastHandoffMs + MOVING_MS) this.moved(spec);
+    if (this.#clock.monotonicMs() < this.#lastHandoffMs + MOVING_MS) this.#expectHandoff(spec);
   }
 
-  /** The lock for which `spec` waits has changed its holder. */
+  /** The lock for which `spec` waits has changed its holder. A single change, as of a leader, is no movement. */
   moved(spec: RequestSpec): void {
-    const gate = this.#gateOf(spec);
-    if (gate === undefined) return;
-    this.#waiters.set(spec, this.#clock.monotonicMs() + MOVING_MS);
-    if (this.#alarm === undefined) this.#schedule(gate.nextCheckAtMs);
+    const nowMs = this.#clock.monotonicMs();
+    const isMoving = this.#waiters.has(spec) || nowMs < (this.#movedAtMs.get(spec) ?? -Infinity) + MOVING_MS;
+    if (isMoving) this.#expectHandoff(spec);
+    else this.#movedAtMs.set(spec, nowMs);
   }
 
   /** The store has granted a waiter. A check that is still missing runs while its lease is renewed. */
@@ -55,6 +57,13 @@ export class GateUpkeep {
   /** A waiter has ended without a grant. */
   left(spec: RequestSpec): void {
     this.#waiters.delete(spec);
+  }
+
+  #expectHandoff(spec: RequestSpec): void {
+    const gate = this.#gateOf(spec);
+    if (gate === undefined) return;
+    this.#waiters.set(spec, this.#clock.monotonicMs() + MOVING_MS);
+    if (this.#alarm === undefined) this.#schedule(gate.nextCheckAtMs);
   }
 
   #schedule(atMs: number): void {
