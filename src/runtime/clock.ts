@@ -142,14 +142,20 @@ export const systemClock: Clock = new SystemClock();
 /** The clocks are read again if the two reads were further apart than this. */
 const MAX_READ_GAP_MS = 1;
 const MAX_READ_ATTEMPTS = 5;
+/** How far the system's wall clock was ahead of its monotonic clock, when both were last read without a gap. */
+let systemOffsetMs = Number.NaN;
 
 /** Both clocks at one moment: a process that is preempted between the two reads would look like a suspended machine. */
 export function instant(clock: Clock): Instant {
   let monoMs = clock.monotonicMs();
   for (let tries = 1; ; tries++) {
     const wallMs = clock.wallMs();
+    // A gap would have changed the offset, so the third read is rarely needed.
+    if (Math.abs(wallMs - monoMs - systemOffsetMs) < MAX_READ_GAP_MS) return { monoMs, wallMs };
     const afterMs = clock.monotonicMs();
-    if (afterMs - monoMs < MAX_READ_GAP_MS || tries === MAX_READ_ATTEMPTS) return { monoMs, wallMs };
+    const hasGap = afterMs - monoMs >= MAX_READ_GAP_MS;
+    if (!hasGap && clock === systemClock) systemOffsetMs = wallMs - monoMs;
+    if (!hasGap || tries === MAX_READ_ATTEMPTS) return { monoMs, wallMs };
     monoMs = afterMs;
   }
 }

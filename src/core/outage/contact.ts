@@ -119,7 +119,7 @@ export class Contact {
   }
 
   /**
-   * Returns how much of `releaseWaitMs` is left for the release of `lease`. The releases of one outage share that time,
+   * Returns when the wait for the release of `lease` ends. Monotonic. The releases of one outage share `releaseWaitMs`,
    * or nested locks would each hold back the result for that long. With `isSent`, that release began earlier.
    */
   beginRelease(lease: Lease, releaseWaitMs: number, isSent: boolean): number {
@@ -128,7 +128,7 @@ export class Contact {
     const sinceMs = this.#releasingSinceMs < lease.from.monoMs ? nowMs : Math.min(this.#releasingSinceMs, nowMs);
     // Otherwise no confirmation would follow.
     if (!isSent && nowMs < deadlineMs(lease)) this.#releasingSinceMs = sinceMs;
-    return Math.max(MIN_RELEASE_WAIT_MS, releaseWaitMs - (nowMs - sinceMs));
+    return Math.max(nowMs + MIN_RELEASE_WAIT_MS, sinceMs + releaseWaitMs);
   }
 
   /** The engine has completed the release of `lease`. It also does that without a response, when the lease expires. */

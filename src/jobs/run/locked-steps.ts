@@ -192,7 +192,7 @@ async function finish<T>(
 /** The history and the release share one `storeWaitMs`. A lost lock has only its release, and rejects the call. */
 function limitCleanup<T>({ resolved, state }: JobCall<T>, { requests, hold }: LockedRun, settle: () => void): void {
   if (resolved.limits.releaseWaitMs === Infinity || !(hold.isHeld() || hold.wasReleasedByCaller)) return;
-  state.earlyAlarm = requests.keeper.alarms.set(requests.clock.monotonicMs() + hold.beginCleanup(), settle);
+  state.earlyAlarm = requests.keeper.alarms.set(hold.beginCleanup(), settle);
 }
 
 async function checkHeld({ lock, hold }: LockedRun): Promise<void> {

@@ -59,10 +59,10 @@ export class HoldKeeper {
     return work;
   }
 
-  /** Settles like `work`, or resolves after `limitMs` while it continues. Calls `onSettled` when `work` ends. */
-  awaitAtMost(limitMs: number, work: Promise<void>, onSettled?: (isResolved: boolean) => void): Promise<void> {
+  /** Settles like `work`, or resolves at `untilMs` (monotonic) while it continues. Calls `onSettled` when `work` ends. */
+  awaitUntil(untilMs: number, work: Promise<void>, onSettled?: (isResolved: boolean) => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const alarm = this.alarms.set(this.clock.monotonicMs() + limitMs, resolve);
+      const alarm = this.alarms.set(untilMs, resolve);
       work.then(
         () => {
           alarm.cancel();

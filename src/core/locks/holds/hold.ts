@@ -243,7 +243,7 @@ export class Hold {
     return release;
   }
 
-  /** Returns how long the caller may wait for the release, and for the writes before it. */
+  /** Returns until when the caller may wait for the release, and for the writes before it. Monotonic. */
   beginCleanup(): number {
     return this.#contact.beginRelease(this.lease(), this.#releaseWaitMs, this.released);
   }
@@ -353,7 +353,7 @@ export class Hold {
   #leave(confirmed: Promise<void>): Promise<void> {
     const lease = this.lease();
     const allowExit = this.#keeper.stayAlive();
-    const release = this.#keeper.awaitAtMost(this.beginCleanup(), confirmed, (isConfirmed) => {
+    const release = this.#keeper.awaitUntil(this.beginCleanup(), confirmed, (isConfirmed) => {
       allowExit();
       if (isConfirmed) this.#contact.endRelease(lease);
     });

@@ -208,7 +208,7 @@ export class Lifecycle {
     this.#announceClosing(new ClosedError());
     const reason = mayWait() ? "closing" : "closed";
     for (const hold of holds) hold.announceEnd(reason);
-    if (this.#lastWork.size > 0) await this.#keeper.awaitAtMost(LAST_WORK_MS, this.#finishLastWork());
+    if (this.#lastWork.size > 0) await this.#awaitAtMost(LAST_WORK_MS, this.#finishLastWork());
     for (const hold of holds) hold.close(reason);
     try {
       // The engine waits for the releases. If it is overdue, it disconnects in the background.
@@ -243,10 +243,14 @@ export class Lifecycle {
     this.#onLastHoldEnded = () => void (disconnected ??= disconnect().catch(() => {}));
     // These engines work in order, so this read is answered after the releases.
     const read = engine.inspect(remaining.name, { holdersOnly: true }).catch(() => {});
-    await this.#keeper.awaitAtMost(
+    await this.#awaitAtMost(
       RELEASES_MS,
       read.then(() => disconnected),
     );
+  }
+
+  #awaitAtMost(limitMs: number, work: Promise<void>): Promise<void> {
+    return this.#keeper.awaitUntil(this.#keeper.clock.monotonicMs() + limitMs, work);
   }
 
   #announceClosing(reason: ClosedError): void {
