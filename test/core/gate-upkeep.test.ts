@@ -31,7 +31,7 @@ async function handoffDelays({ clock, client, marker }, count, holdMs) {
 
 for (const [count, holdMs] of [
   [4, 700],
-  [5, 1_600],
+  [5, 1_500],
   [12, 1_300],
 ]) {
   test(`no check delays a handoff after a wait of ${(count - 1) * holdMs} ms`, async (t) => {
