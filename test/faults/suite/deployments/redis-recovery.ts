@@ -111,7 +111,7 @@ export async function sentinelRecoveryDeployment(_: SeededRandom, scenario: Scen
       await former.restartEmpty();
       // A promotion rewrites the configuration file, with the password that interrupted the replication.
       await allowReplication(servers);
-      await former.command("REPLICAOF", "127.0.0.1", master.port);
+      await configure(former, "REPLICAOF", "127.0.0.1", master.port);
       await serving();
     },
   });
@@ -246,7 +246,14 @@ async function interruptReplication(master: RedisServer, replicas: readonly Redi
 }
 
 async function allowReplication(replicas: readonly RedisServer[]): Promise<void> {
-  for (const replica of replicas) await replica.command("CONFIG", "SET", "masterauth", REDIS_ADMIN_PASSWORD);
+  for (const replica of replicas) await configure(replica, "CONFIG", "SET", "masterauth", REDIS_ADMIN_PASSWORD);
+}
+
+/** A Sentinel that reconfigures a server closes its connections, and with them a command in flight. */
+function configure(server: RedisServer, ...command: (string | number)[]): Promise<void> {
+  return until(`the server accepts ${command[0]}`, async () =>
+    String(await server.command(...command)).startsWith("OK"),
+  );
 }
 
 function untilServing(nodes: readonly RedisServer[]): Promise<void> {
