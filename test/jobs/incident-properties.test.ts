@@ -1,7 +1,7 @@
 /** A few seconds of generated incidents, with the run's seed. */
 import { test } from "node:test";
 import { SEED } from "../seed.ts";
-import { checkOnMemory } from "./incident-properties.ts";
+import { checkHistory, checkOnMemory } from "./incident-properties.ts";
 
 test("a tick has one record through deploys, crashes, pauses, triggers and flushes", async () => {
   await checkOnMemory(["current"], { seed: SEED, numRuns: 12 });
@@ -9,4 +9,22 @@ test("a tick has one record through deploys, crashes, pauses, triggers and flush
 
 test("that also holds through rollbacks to the previous release", async () => {
   await checkOnMemory(["current", "previous"], { seed: SEED, numRuns: 6 });
+});
+
+test("a trigger that precedes the start of a changed schedule reports the old schedule's last tick", async () => {
+  const deploy = (schedule, count) =>
+    ({ kind: "deploy", release: "current", schedule, count, skewMs: -2_000, latencyMs: 0 }) as const;
+  await checkHistory({
+    seed: 1_950_264_797,
+    retryFailed: true,
+    steps: [
+      { action: deploy(0, 2), periods: 1 },
+      { action: { kind: "stop" }, periods: 0 },
+      { action: { kind: "resume" }, periods: 1 },
+      { action: deploy(1, 3), periods: 1 },
+      { action: { kind: "trigger" }, periods: 0.7 },
+      { action: deploy(0, 2), periods: 1 },
+    ],
+    work: [{ periods: 2.23, throws: false, flushes: false }],
+  });
 });

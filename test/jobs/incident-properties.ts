@@ -1,7 +1,7 @@
 /** A tick has one record, whoever starts it. Each guarantee has its opposite, so that caution cannot pass. */
 import assert from "node:assert/strict";
 import * as fc from "fast-check";
-import { Incident } from "./incident.ts";
+import { type History, Incident } from "./incident.ts";
 import { memoryWorld } from "./incident-worlds.ts";
 
 const HOUR = 3_600_000;
@@ -207,11 +207,13 @@ export const CHECKS = [
   checkRegistration,
 ];
 
-/** A failure prints its seed and its shrunk history. */
+export async function checkHistory(history: History, hasNeighbor = false): Promise<void> {
+  const incident = await new Incident(memoryWorld(history.seed), { ...history, hasNeighbor }).play();
+  for (const check of CHECKS) check(incident);
+}
+
+/** A failure prints its seed, its path and its history. Shrinking takes minutes, so it needs `endOnFailure: false`. */
 export async function checkOnMemory(releases: string[], parameters: fc.Parameters<unknown>): Promise<void> {
-  const holds = async (history, hasNeighbor) => {
-    const incident = await new Incident(memoryWorld(history.seed), { ...history, hasNeighbor }).play();
-    for (const check of CHECKS) check(incident);
-  };
-  await fc.assert(fc.asyncProperty(histories(releases), fc.constantFrom(false, false, true), holds), parameters);
+  const property = fc.asyncProperty(histories(releases), fc.constantFrom(false, false, true), checkHistory);
+  await fc.assert(property, { endOnFailure: true, ...parameters });
 }

@@ -140,7 +140,10 @@ async function missedBefore(
   const { watchedFromMs } = scheduler;
   const ownFromMs = Math.max(watchedFromMs, (history.latest?.startMs ?? 0) + 1, history.reportedMs ?? 0);
   const recorded = await findMissedTicks(records, history, Math.min(untilMs, watchedFromMs));
-  return [...recorded, ...(await unpausedTicks(records, schedule, ownFromMs, untilMs))];
+  // A trigger or the catch-up runs a tick from before this replica's start, and replaces the recorded schedule.
+  const reportedMs = Math.max(history.reportedMs ?? 0, period.startMs + 1);
+  const later = await findMissedTicks(records, { ...history, reportedMs }, watchedFromMs);
+  return [...recorded, ...later, ...(await unpausedTicks(records, schedule, ownFromMs, untilMs))];
 }
 
 function reportDeadRun(
