@@ -348,6 +348,29 @@ test("whichever schedule remains after a deploy, no tick of the other is missed 
   }
 });
 
+test("a trigger on a changed schedule reports the old ticks on both sides of its own", async () => {
+  const { operator, runs, errors, start, until, history } = await downUntil("04T04:30", { cron: "0 * * * *" });
+  const runKey = await triggerJob(operator, "job");
+  // The lock keeps the start from recording the schedule before the trigger runs.
+  const blocker = await operator.acquire("job");
+  await start();
+  await blocker.release();
+  await until("04T05:30");
+  const missed = ["2027-01-04T04:00:00Z", "2027-01-04T02:00:00Z"];
+  assert.deepEqual([runs, errors.map(({ first }) => first)], [["01-04"], missed.toReversed()]);
+  assert.deepEqual(await history(), [`${runKey} succeeded`, ...missed.map((key) => `${key} missed`)]);
+});
+
+test("a missed tick of the old schedule does not hide those of the new one within its period", async () => {
+  const { world, runs, errors, start, until } = await downUntil("04T04:30");
+  await start({ cron: "0 * * * *" }, () => runs.length === 1 && sleep(world.clock, 2.5 * HOUR));
+  await until("04T08:30");
+  assert.deepEqual(
+    errors.map(({ first }) => first.slice(11, 16)),
+    ["03:00", "06:00"],
+  );
+});
+
 test("the report of a tick before a pause does not advise a trigger, which would run a later tick", async () => {
   const { operator, errors, start, until } = await downUntil("04T12:00");
   await pauseJob(operator, "job");

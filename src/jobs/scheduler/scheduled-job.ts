@@ -1,5 +1,6 @@
 /** One call of `scheduleJob`, as its start, its ticks and its triggers share it. */
 import { MissedTickError } from "../../runtime/errors.ts";
+import type { Tick } from "../calendar/cron.ts";
 import { type DeadRun, type MissedTicks, missedWarning } from "../checks/lost-work.ts";
 import type { JobWarning } from "../job.ts";
 import type { SchedulerRules } from "../run/job-attempt.ts";
@@ -9,7 +10,7 @@ import type { JobSettings } from "./job-settings.ts";
 export interface ScheduledJob extends JobSettings {
   readonly memory: JobMemory;
   /** The last consecutive ticks of which this replica has reported that they did not run. */
-  lastReported?: { readonly startMs: number; readonly endMs: number };
+  lastReported?: { readonly startMs: number; readonly last: Tick };
   /** The last tick that was skipped here, and when the run that blocked it was granted the lock. */
   lastSkipped?: { readonly endMs: number; readonly blockedSinceMs: number | undefined };
   /** The token of the last run that this replica made or has reported. */
@@ -28,9 +29,10 @@ export function reportMissed(
   { message }: JobWarning = missedWarning(job.name, missed),
 ): void {
   const { first, last } = missed;
-  const { startMs = Infinity, endMs = -Infinity } = job.lastReported ?? {};
-  if (first.startMs >= startMs && last.endMs <= endMs) return;
-  job.lastReported = { startMs: endMs === first.startMs ? startMs : first.startMs, endMs: last.endMs };
+  const known = job.lastReported;
+  // Starts are compared, because one period of a replaced schedule can span many ticks of this one.
+  if (known !== undefined && first.startMs >= known.startMs && last.startMs <= known.last.startMs) return;
+  job.lastReported = { startMs: known?.last.endMs === first.startMs ? known.startMs : first.startMs, last };
   job.fail(new MissedTickError(message, first.key, last.key), first);
 }
 
