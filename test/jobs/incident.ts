@@ -84,7 +84,17 @@ export class Incident {
 
   async #wait(periods: number): Promise<void> {
     const { world } = this;
-    await world.advance(Math.max(1, Math.round((periods * world.periodMs) / world.settleMs)) * world.settleMs);
+    const totalMs = Math.max(1, Math.round((periods * world.periodMs) / world.settleMs)) * world.settleMs;
+    // The history has ten entries, and the retries of one tick can replace them all within a period.
+    const stepMs = Math.max(world.settleMs, world.periodMs / 4);
+    for (let leftMs = totalMs; leftMs > 0; leftMs -= stepMs) {
+      await world.advance(Math.min(leftMs, stepMs));
+      await this.#readHistory();
+    }
+  }
+
+  async #readHistory(): Promise<void> {
+    const { world } = this;
     const job = await world.finish(this.#releases.current.describeJob(this.#operator, "job"));
     if (job === null) this.unknown.push(this.#nowMs);
     for (const { outcome, period } of job?.runs ?? []) {
