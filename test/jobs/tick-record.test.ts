@@ -326,6 +326,20 @@ test("a tick reaches its callback or onError, at whichever step a shutdown meets
   }
 });
 
+test("another replica runs a tick whose start a shutdown has interrupted before its claim", async () => {
+  for (let delayMs = 0; delayMs < 30; delayMs += 2) {
+    const { world, operator, runs, start, until } = await createService();
+    await until("04T02:59");
+    const first = await start({ host: { latencyMs: 2 } });
+    await start({ host: { skewMs: -2_000 } });
+    await until("04T03:00");
+    await world.advance(delayMs);
+    await first.close();
+    await until("04T03:02");
+    assert.deepEqual([(await operator.jobStatus("job")).status, runs.length <= 1], ["done", true], `${delayMs} ms`);
+  }
+});
+
 test("whichever schedule remains after a deploy, no tick of the other is missed or overdue", async () => {
   const [frequent, nightly] = ["*/10 * * * *", NIGHTLY.cron];
   for (const [before, after, overlapEnd, isRolledBack, checkedAt] of [
@@ -346,6 +360,30 @@ test("whichever schedule remains after a deploy, no tick of the other is missed 
     await start({ cron });
     assert.deepEqual([schedule.cron, isOverdue, errors], [cron, false, []]);
   }
+});
+
+test("a replica that is being replaced keeps the new schedule at a tick that both name", async () => {
+  const { operator, start, until } = await createService();
+  const cron = "*/10 * * * *";
+  const old = await start();
+  await start({ cron, host: { skewMs: -2_000 } });
+  await until("04T03:01");
+  await old.close();
+  assert.equal((await describeJob(operator, "job")).schedule.cron, cron);
+});
+
+test("a tick whose run has died is not missed, although a trigger blocks its retry", async () => {
+  const { world, operator, runs, errors, start, until } = await createService();
+  const hang = () => sleep(world.clock, HOUR);
+  const host = { skewMs: 0, latencyMs: 0, hasExited: false };
+  const options = { cron: "0,10 3 * * *", timeZone: "UTC", retryFailed: true, onWarning() {} };
+  void RELEASES.current.scheduleJob(await world.open(RELEASES.current, host), "job", options, hang);
+  await start({ ...options, retryDelayMs: HOUR, host: { skewMs: -2_000 } }, hang);
+  await until("04T03:05");
+  await triggerJob(operator, "job");
+  host.hasExited = true;
+  await until("04T03:15");
+  assert.deepEqual([runs, errors.map(({ code }) => code)], [["01-04"], ["LOCK_LOST"]]);
 });
 
 test("a trigger on a changed schedule reports the old ticks on both sides of its own", async () => {

@@ -45,7 +45,8 @@ export function decide(facts: TickFacts): TickDecision {
     return hasEnded ? "end" : "attempt";
   }
   if (hasEnded) {
-    if (facts.hasRun || facts.isPaused) return "end";
+    // A start without an end is no missed tick. The next run reports it as a dead run.
+    if (facts.hasRun || facts.isRetry || facts.isPaused) return "end";
     if (state !== "running") return "report-skipped";
     return hasFailedStart ? "report-failed-start" : "end";
   }
