@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { describeJob, pauseJob, resumeJob, triggerJob } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
 import { RELEASES } from "./incident-worlds.ts";
-import { createService } from "./nightly-service.ts";
+import { createService, fail } from "./nightly-service.ts";
 import { MINUTE } from "./replicas.ts";
 
 /** Finds a flush as late as a replica that polls. */
@@ -21,6 +21,23 @@ test("a flush just after a run neither repeats the tick nor reports it as missed
       await world.flush();
       await until("04T04:00");
       assert.deepEqual([runs, errors], [["01-04"], []], JSON.stringify({ retryFailed, skewMs }));
+    }
+  }
+});
+
+test("a flush while a run records its end neither repeats the tick nor reports it as missed", async () => {
+  for (const [retryFailed, work] of [[false], [false, fail], [true]]) {
+    for (let delayMs = 1; delayMs < 40; delayMs += 2) {
+      const { world, runs, errors, start, until } = await createService();
+      await until("04T02:59");
+      await start({ retryFailed, host: { ...SLOW, latencyMs: 2 } }, () => {
+        void sleep(world.clock, delayMs).then(() => world.flush());
+        return work?.();
+      });
+      await start({ retryFailed, host: { ...SLOW, skewMs: -2_000 } });
+      await until("04T03:01");
+      const missed = errors.filter(({ code }) => code === "MISSED_TICK");
+      assert.deepEqual([runs, missed], [["01-04"], []], JSON.stringify({ retryFailed, delayMs }));
     }
   }
 });
@@ -178,6 +195,23 @@ test("after a restart from an older snapshot, no tick that ran is missed, overdu
       }
       await until("07T04:00");
       assert.deepEqual([runs, errors], [["01-04", "01-05", "01-06", "01-07"], []], snapshotAt);
+    }
+  }
+});
+
+test("a replica that starts just after such a restart waits until the others have restored the records", async () => {
+  for (const snapshotAt of ["04T02:59", "04T03:00:01"]) {
+    for (const retryFailed of [false, true]) {
+      const { world, runs, errors, start, until, history } = await createService();
+      await start({ retryFailed, host: SLOW }, () => sleep(world.clock, 2_000));
+      await until(snapshotAt);
+      const restart = await world.snapshot();
+      await until("04T03:30");
+      await world.finish(restart());
+      await start({ retryFailed });
+      await until("04T04:00");
+      const expected = [["01-04"], [], ["2027-01-04T03:00:00Z succeeded"]];
+      assert.deepEqual([runs, errors, await history()], expected, JSON.stringify({ snapshotAt, retryFailed }));
     }
   }
 });

@@ -43,6 +43,8 @@ interface Decision {
 interface Plan extends Decision {
   /** Another replica may be about to run a tick that looks missed. */
   readonly isPremature: boolean;
+  /** The work may only look lost, because the store has lost records that another replica is about to restore. */
+  readonly isInDoubt: boolean;
   readonly deadRun: DeadRun | undefined;
   readonly changeWarning: JobWarning | undefined;
   /** Present if the history has to change. */
@@ -56,6 +58,7 @@ export class JobStart {
   #catchesUp = false;
   /** An outage or the job's lock has held up this replica, and so any other that is waiting to run the tick. */
   #wasDelayed = false;
+  #hasAwaitedRestoration = false;
 
   constructor(job: ScheduledJob, tick: Tick) {
     this.#job = job;
@@ -86,7 +89,7 @@ export class JobStart {
     stop.throwIfAborted();
     const plan = await this.#plan();
     if (plan.isPremature) return "poll";
-    if (plan.update === undefined) return this.#carryOut(plan);
+    if (plan.update === undefined && !plan.isInDoubt) return this.#carryOut(plan);
     if ((await requests.reads.holders(storedName)).length === 0) {
       if (plan.reason !== undefined && this.#wasDelayed) {
         this.#wasDelayed = false;
@@ -97,7 +100,10 @@ export class JobStart {
         if (lock === null) return "poll";
         const current = await this.#plan();
         lock.assertHeld();
-        return await this.#carryOut(current);
+        if (!current.isInDoubt) return await this.#carryOut(current);
+        // The wait starts only now, because the other replicas cannot restore anything during the recovery pause.
+        this.#hasAwaitedRestoration = true;
+        return { pauseMs: 2 * maxPollMsOf(this.#tick) };
       });
     }
     this.#wasDelayed = true;
@@ -144,6 +150,7 @@ export class JobStart {
     const last = owed.at(-1)?.last;
     const isPremature = !catchesUp && last !== undefined && nowMs - last.startMs < maxPollMsOf(last);
     const deadRun = findDeadRun(name, stored);
+    const isInDoubt = (owed.length > 0 || deadRun !== undefined) && (await this.#mayBeOutdated(stored));
 
     const firstMs =
       catchesUp && stored.latest?.startMs !== this.#tick.startMs ? this.#tick.startMs : Math.floor(nowMs) + 1;
@@ -159,7 +166,15 @@ export class JobStart {
     const isCurrent = JSON.stringify(history) === JSON.stringify(stored);
     const update = isCurrent ? undefined : { version: (state.history?.version ?? 0) + 1, history };
     const changeWarning = isSame ? undefined : await movedTick(name, stored.schedule, schedule, nowMs);
-    return { ...decision, isPremature, deadRun, changeWarning, update };
+    return { ...decision, isPremature, isInDoubt, deadRun, changeWarning, update };
+  }
+
+  /** A restart from a snapshot brings back a history that lacks the latest runs. */
+  async #mayBeOutdated({ run, scheduledMs = 0 }: JobHistory): Promise<boolean> {
+    if (this.#hasAwaitedRestoration) return false;
+    const { requests, storedName } = this.#job;
+    const sinceLossMs = await requests.engine.sinceLossMs(storedName);
+    return sinceLossMs < requests.clock.wallMs() - Math.max(run?.startMs ?? 0, scheduledMs);
   }
 
   async #decide(history: JobHistory, missed: readonly MissedTicks[], nowMs: number): Promise<Decision> {

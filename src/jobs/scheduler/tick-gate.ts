@@ -4,7 +4,7 @@
  */
 import type { Tick } from "../calendar/cron.ts";
 import { occurrenceAt } from "../calendar/schedule.ts";
-import { type JobHistory, retryDueMs } from "../records/job-history.ts";
+import { hasSucceeded, type JobHistory, lastRunOf, retryDueMs } from "../records/job-history.ts";
 import { occurrenceOfTrigger, type Trigger, TRIGGER_PREFIX } from "../records/job-records.ts";
 import { maxPollMsOf } from "./polling.ts";
 import type { ScheduledJob } from "./scheduled-job.ts";
@@ -19,7 +19,7 @@ export const MAY_HAVE_RUN = "the store may have lost the record of its run";
 
 /**
  * - `wait`: not now. The next poll shows why.
- * - `done`: a triggered run has completed the tick.
+ * - `done`: the history shows that the tick has run.
  * - `unsafe`: it may have run, so it is reported instead.
  * - `pauseMs`: another replica may restore its claim within that time.
  */
@@ -58,8 +58,8 @@ export async function judgeTick(
   // A history that shows the tick has survived any loss, or was written after it.
   const doubt = history?.latest?.id === id ? undefined : await judgeLoss(job, contender);
   if (doubt !== undefined) return doubt;
+  if (history !== undefined && isFinished(history, contender)) return "done";
   if (retryDelayMs !== undefined) {
-    if (history?.latest?.id === id && history.latest.wasMadeUp) return "done";
     // A run can have failed since the last poll.
     return retryDueMs(history, id, retryDelayMs) <= clock.wallMs() ? "start" : "wait";
   }
@@ -71,6 +71,16 @@ export async function judgeTick(
   // The other replica has either stopped before its claim, or run the tick between two polls of this one.
   const intactMs = (await requests.engine.intactMs(records.claimName(id))) ?? Infinity;
   return intactMs < clock.monotonicMs() - takenAtMs ? "unsafe" : "start";
+}
+
+/** A run records its end after it has restored its claim, so a flush between the two leaves only the history. */
+function isFinished(history: JobHistory, { id, retryDelayMs }: Contender): boolean {
+  const { latest } = history;
+  if (latest?.id !== id) return false;
+  if (hasSucceeded(latest)) return true;
+  // A shutdown also records an end for a run that has not reached its callback.
+  const hasEnded = typeof lastRunOf(history, id)?.durationMs === "number" && !latest.wasStopped;
+  return hasEnded && retryDelayMs === undefined;
 }
 
 /**
