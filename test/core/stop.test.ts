@@ -64,3 +64,10 @@ test("a method that is replaced after the first request receives a real signal t
   await locks.acquire("b");
   assert.ok(mock.calls[0].arguments[1] instanceof AbortSignal);
 });
+
+test("a method that is replaced on the prototype receives a real signal too", async (t) => {
+  const { mock } = t.mock.method(LeaseEngine.prototype, "request");
+  const { locks } = await createWorld().join();
+  await locks.acquire("a");
+  assert.ok(mock.calls[0].arguments[1] instanceof AbortSignal);
+});

@@ -45,9 +45,12 @@ export class LeaseEngine implements Engine {
   readonly #gateWaits = new Set<GateWait>();
   #closing: Promise<void> | undefined;
 
-  constructor(store: LeaseStore, clock: Clock) {
+  static {
     // oxlint-disable-next-line typescript/unbound-method
-    takesStop.add(LeaseEngine.prototype.request);
+    takesStop.add(this.prototype.request);
+  }
+
+  constructor(store: LeaseStore, clock: Clock) {
     this.clock = clock;
     this.accepted = store.accepted;
     this.watch = store.watch?.bind(store);
