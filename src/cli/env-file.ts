@@ -8,7 +8,7 @@
 import { statSync } from "node:fs";
 import { readSmallText, sizeLimit } from "../config/small-file.ts";
 import { type Arguments, quoted } from "./arguments.ts";
-import { continuedVariables, countQuotes } from "./env-continuations.ts";
+import { isCut, type Statement, statementsOf, syntaxProblem } from "./env-syntax.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { isSameStore, refuseMovingPath, withoutLogin } from "./store-location.ts";
 
@@ -16,10 +16,8 @@ import { isSameStore, refuseMovingPath, withoutLogin } from "./store-location.ts
 const OWN_VARIABLES = ["HOLDFAST_URL", "HOLDFAST_LABEL", "HOLDFAST_IMPORT"];
 const FILE_OPTIONS = ["store-env", "env-file"] as const;
 const NOT_UTF8 = "is not valid UTF-8. Save the file as UTF-8.";
-const QUOTING_ADVICE =
-  "Put the value in single quotes, in double quotes if it has an apostrophe, or in backticks if it has both kinds.";
-/** A value whose quote does not occur inside it, except after a backslash. */
-const WELL_QUOTED = /^(["'`])(?:\\\1|(?!\1).)*\1\s*$/;
+/** The parser takes the end of `A='C:\data\'` for an escaped quote if a later line has a quote that can close the value. */
+const FINAL_BACKSLASH = /^([^=\r\n]+=[ \t]*'[^'\r\n]*)\\(?='[ \t]*(?:#[^'\r\n]*)?$)/gm;
 
 type FileOption = (typeof FILE_OPTIONS)[number];
 type Variables = NodeJS.Dict<string>;
@@ -27,15 +25,9 @@ type Variables = NodeJS.Dict<string>;
 interface EnvFile {
   readonly path: string;
   readonly variables: Variables;
-  /** Whether a `#` that was not meant as a comment ends the variable's value. */
-  readonly isCut: (name: string) => boolean;
-  /** Whether an invisible character or an invalid byte makes the parser skip the variable's last assignment. */
-  readonly isObscured: (name: string) => boolean;
-  /** Whether the parser found no closing quote, and so kept the opening one and only the first line. */
-  readonly isUnclosed: (name: string) => boolean;
-  /** Whether a later line, which the parser did not include, ends with the value's quote. */
-  readonly isContinued: (name: string) => boolean;
-  readonly isSingleQuoted: (name: string) => boolean;
+  /** The variables and statements of the text that an editor shows, which lacks the invisible characters. */
+  readonly visible: Variables;
+  readonly statements: Statement[];
 }
 
 const withheld: NodeJS.ProcessEnv = {};
@@ -48,13 +40,13 @@ export async function applyEnvFiles(given: Arguments, environment: NodeJS.Proces
   checkStore(given, option, files, environment["HOLDFAST_URL"]);
   // As in Node, a later file overrides an earlier one, and the environment overrides both.
   for (const file of files.toReversed()) {
-    for (const [name, value] of Object.entries(file.variables)) {
+    for (const [name, value] of Object.entries({ ...file.visible, ...file.variables })) {
       if (environment[name] !== undefined || (option === "store-env" && !OWN_VARIABLES.includes(name))) continue;
       const isUnusedUrl = option === "store-env" && name === "HOLDFAST_URL" && hasStoreOption(given);
       const problem = isUnusedUrl ? undefined : valueProblem(file, name);
       if (problem !== undefined) {
         const advice = OWN_VARIABLES.includes(name) ? "" : " To read only Holdfast's variables, use --store-env.";
-        throw new Failure(EXIT.config, `${name} in --${option} ${quoted(file.path)} ${problem}${advice}`);
+        throw new Failure(EXIT.config, `${describeVariable(option, file, name)} ${problem}${advice}`);
       }
       environment[name] = value;
       if (option === "store-env") withheld[name] = undefined;
@@ -67,16 +59,29 @@ export function withheldVariables(): NodeJS.ProcessEnv {
   return withheld;
 }
 
+function assignmentOf(file: EnvFile, name: string): Statement | undefined {
+  return file.statements.findLast((statement) => statement.name === name);
+}
+
+/** A line of a secret can resemble an assignment, as base64 with its padding does. Only a usual name is shown. */
+function describeVariable(option: FileOption, file: EnvFile, name: string): string {
+  const assignment = assignmentOf(file, name);
+  const isPadding = /^(?:=|["'`](?!\S))/.test(assignment?.written ?? "");
+  const subject = /^[A-Z][A-Z\d_]*$/.test(name) && !isPadding ? name : "the variable";
+  return `${subject} in --${option} ${quoted(file.path)}${assignment ? ` (line ${assignment.line})` : ""}`;
+}
+
 /** Each of these would give the variable another value than the file's author meant. The value may be a secret. */
 function valueProblem(file: EnvFile, name: string): string | undefined {
-  const value = file.variables[name] ?? "";
-  if (file.isObscured(name)) return "has an invisible character or invalid UTF-8 before its =. Retype the line.";
-  if (file.isCut(name)) return `ends at an unquoted #. ${QUOTING_ADVICE} Put a space before a comment.`;
-  if (file.isUnclosed(name))
-    return `has an unclosed quote, or spans lines and contains its own quote. ${QUOTING_ADVICE}`;
-  if (file.isContinued(name))
-    return `seems to continue on later lines, but ends early at its own quote. ${QUOTING_ADVICE} Remove other stray lines.`;
-  if (value.includes("${") && !file.isSingleQuoted(name)) {
+  const value = file.variables[name];
+  if (value === undefined || withoutInvisible(value).trim() !== file.visible[name]?.trim())
+    return "has an invisible character or invalid UTF-8 outside its value. Retype the line.";
+  const assignment = assignmentOf(file, name);
+  const problem =
+    assignment && syntaxProblem(assignment, file.statements.slice(file.statements.indexOf(assignment) + 1));
+  if (problem !== undefined) return problem;
+  const isSingleQuoted = assignment?.quote === "'" && !value.startsWith("'");
+  if (value.includes("${") && !isSingleQuoted) {
     return "refers to another variable, which is not expanded. Write the complete value, or use single quotes for a literal ${…}.";
   }
   return value.includes("\ufffd") ? NOT_UTF8 : undefined;
@@ -89,7 +94,7 @@ function hasStoreOption(given: Arguments): boolean {
 /** Throws `Failure` unless an option, the files or the `inherited` URL select a store, and only one. */
 function checkStore(given: Arguments, option: FileOption, files: EnvFile[], inherited: string | undefined): void {
   if (hasStoreOption(given)) return;
-  const urlFile = files.findLast((file) => "HOLDFAST_URL" in file.variables);
+  const urlFile = files.findLast((file) => "HOLDFAST_URL" in file.visible);
   if (urlFile !== undefined) checkUrl(option, urlFile, inherited);
   else if (inherited === undefined && !given.has("kubeconfig") && !given.has("context")) {
     const source = `--${option} ${files.map(({ path }) => quoted(path)).join(", ")}`;
@@ -99,11 +104,11 @@ function checkStore(given: Arguments, option: FileOption, files: EnvFile[], inhe
 
 /** Throws `Failure` unless the command will use the store that `file` names. */
 function checkUrl(option: FileOption, file: EnvFile, inherited: string | undefined): void {
-  const url = file.variables["HOLDFAST_URL"] ?? "";
+  const url = file.variables["HOLDFAST_URL"] ?? file.visible["HOLDFAST_URL"] ?? "";
   const source = `HOLDFAST_URL in --${option} ${quoted(file.path)}`;
   // The inherited URL may come from the same file, through a loader that has expanded its references.
   const isExpanded = inherited !== undefined && inherited !== url && hasReference(url);
-  const problem = isExpanded ? undefined : urlProblem(url, file.isCut("HOLDFAST_URL"));
+  const problem = isExpanded ? undefined : urlProblem(url, assignmentOf(file, "HOLDFAST_URL"));
   if (problem !== undefined) throw new Failure(EXIT.config, `${source} ${problem}`);
   if (url === "" || hasReference(withoutLogin(url))) return;
   if (inherited !== undefined && !isSameStore(url, inherited)) {
@@ -114,8 +119,9 @@ function checkUrl(option: FileOption, file: EnvFile, inherited: string | undefin
 }
 
 /** Each of these would select another store than the file's author meant. */
-function urlProblem(url: string, isCut: boolean): string | undefined {
-  if (isCut) return "ends at an unquoted #. Write %23 for a literal #, or put a space before a comment.";
+function urlProblem(url: string, assignment: Statement | undefined): string | undefined {
+  if (assignment && isCut(assignment))
+    return "ends at an unquoted #. Write %23 for a literal #, or put a space before a comment.";
   if (hasReference(url)) {
     return "refers to another variable, which is not expanded. Write the complete URL, with %24 for a literal $.";
   }
@@ -135,49 +141,16 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
   const text = readEnvText(option, path);
   // Node's `parseEnv` loses a variable after an indented line or a trailing blank, depending on its version.
   const { parse } = await import("dotenv");
-  const variables = parse(text);
-  // The parser does not say how a value was written. That shows when the syntax is escaped, or replaced by NUL.
-  const withoutComments = parse(text.replaceAll(/(?<=\S)#/g, "\0"));
-  const escaped = parse(text.replaceAll(/[%#"'`]/g, (character) => `%${character.charCodeAt(0).toString(16)}`));
-  const lineOf = (name: string): string => decodeURIComponent(escaped[name] ?? "");
-  const withCleanNames = parse(text.replaceAll(/^[^=:\r\n]+/gm, withoutInvisible));
-  const continued = continuedVariables(text, parse);
-  return {
-    path,
-    variables: { ...withCleanNames, ...variables },
-    isObscured: (name) =>
-      variables[name] === undefined ||
-      withoutInvisible(variables[name]) !== withoutInvisible(withCleanNames[name] ?? ""),
-    isCut: (name) =>
-      withoutComments[name]?.startsWith(`${variables[name]}\0`) === true ||
-      isCutInQuotes(lineOf(name), variables[name] ?? ""),
-    isUnclosed: (name) => hasUnclosedQuote(lineOf(name), variables[name] ?? ""),
-    isContinued: (name) => continued.has(name),
-    isSingleQuoted: (name) => lineOf(name).startsWith("'") && !variables[name]?.startsWith("'"),
-  };
+  // The text has no NUL, which can therefore hide a backslash from the parser.
+  const masked = text.replaceAll(FINAL_BACKSLASH, "$1\0");
+  const read = (source: string): Variables =>
+    Object.fromEntries(Object.entries(parse(source)).map(([name, value]) => [name, value.replaceAll("\0", "\\")]));
+  const shown = withoutInvisible(masked);
+  return { path, variables: read(masked), visible: read(shown), statements: statementsOf(shown, parse) };
 }
 
 function withoutInvisible(text: string): string {
-  return text.replaceAll(/[\p{Cf}\ufffd]/gu, "");
-}
-
-/** A quote inside a quoted value exposes a `#`, as in `'it's#1'`. `line` is the text that follows the `=`. */
-function isCutInQuotes(line: string, value: string): boolean {
-  const [quote] = /^["'`]/.exec(line) ?? [];
-  const parts = line.split("#");
-  const partsInValue = value.split("#").length;
-  if (quote === undefined || parts.length <= partsInValue) return false;
-  const kept = parts.slice(0, partsInValue).join("#");
-  const isInWord = /\S$/.test(kept);
-  const isQuoteInComment = parts.slice(partsInValue).some((part) => part.includes(quote));
-  return WELL_QUOTED.test(kept) ? isInWord && isQuoteInComment : isInWord || isQuoteInComment;
-}
-
-/** `line` is the text that follows the `=`. The quote in `"a b" --flag` is closed, although the parser keeps it. */
-function hasUnclosedQuote(line: string, value: string): boolean {
-  const [quote] = /^["'`]/.exec(line) ?? [];
-  if (quote === undefined || !value.startsWith(quote) || line.startsWith(quote + quote)) return false;
-  return countQuotes(value, quote) % 2 === 1;
+  return text.replaceAll(/(?![\0\t-\r])[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\ufffd]/gu, "");
 }
 
 function readEnvText(option: FileOption, path: string): string {

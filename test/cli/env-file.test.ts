@@ -73,6 +73,13 @@ test("a value that would not arrive as written is refused by name, unless it is 
     'A="say "\ns3cret" twice"': /later lines/,
     'A="one\ntwo "\ns3cret" three"': /later lines/,
     'A="echo "s3cret"\n# the end"': /later lines/,
+    "A=-----BEGIN KEY-----\ns3cret\n-----END KEY-----": /later lines/,
+    'A={\n  "a": { "b": "s3cret" }\n}': /later lines/,
+    "A=[1,\n2]": /later lines/,
+    "A=--s3cret \\\n  --flag": /later lines/,
+    "A=s3cret\\\nmore": /later lines/,
+    'A="s3cret\nB=1\nC="#fff"': /unclosed quote, and so includes/,
+    'A="s3cret\nC=" #1"': /unclosed quote, and so includes/,
     "A=s3cret${B}": /not expanded/,
     [`A="'s3cret\${B}'"`]: /not expanded/,
     "A=s3cret\xe9": /not valid UTF-8/,
@@ -143,6 +150,52 @@ test("a value is refused if its later lines resemble assignments, but lines that
   assert.deepEqual(await load("env-file", ["replaced"]), { A: "1" });
   const valid = { A: "a", B: '5"', C: '{"a":1}', D: 'echo "d"', E: "e\nf", F: "f" };
   assert.deepEqual(await load("env-file", ["valid"]), valid);
+});
+
+test("comments, commands and complete values do not continue a value", async () => {
+  const { cwd, load } = await project({});
+  for (const [text, expected] of [
+    ['A="x"\n// B="old"\n; B is "on" or "off"\necho "loaded"', { A: "x" }],
+    ['A="x"\n// 13"\n; 15"', { A: "x" }],
+    ['A="x"\nB=y\nz"', { A: "x", B: "y" }],
+    ['A="{"a":"b"}"\n# for screens over 13"\nB=5"', { A: '{"a":"b"}', B: '5"' }],
+    ['A="a"b"\nB="c"d"', { A: 'a"b', B: 'c"d' }],
+    ["A='it's'\n# the users'", { A: "it's" }],
+    ['A="App" <a@b> # "a" or "b"', { A: '"App" <a@b>' }],
+    ["A=C:\\data\\\n[app]\nB=\\\nC=1", { A: "C:\\data\\", B: "\\", C: "1" }],
+    ["A=-----BEGIN KEY-----\nB=-----END KEY-----", { A: "-----BEGIN KEY-----", B: "-----END KEY-----" }],
+    ["A={}\n}\nB=[x\n[app]", { A: "{}", B: "[x" }],
+    ["A='C:\\data\\'\r\nB='#fff'", { A: "C:\\data\\", B: "#fff" }],
+    ["A='C:\\data\\' # path\n# the users'", { A: "C:\\data\\" }],
+  ] as const) {
+    writeFileSync(join(cwd, ".env"), text);
+    assert.deepEqual(await load("env-file", [".env"]), expected);
+  }
+});
+
+test("a refusal gives line numbers, and no name that may be part of a secret", async () => {
+  const { cwd, load } = await project({});
+  for (const [text, message] of [
+    ['A=abcd\nc2VjcmV0dGFpbA="', /^the variable in \S+ \S+ \(line 2\) has an unclosed/],
+    ['A=ABCD\nONSWG4TFOQ="', /^the variable in \S+ \S+ \(line 2\) has an unclosed/],
+    ["A=ABCD\nONSWG4TFOQ==#", /^the variable in \S+ \S+ \(line 2\) ends at/],
+    ["A=-----BEGIN KEY-----\nYQ==\n-----END KEY-----", /^A in \S+ \S+ \(line 1\) .*see line 3/],
+    ["A=--flag \\\n  --size=1", /^A in \S+ \S+ \(line 1\) .*see line 2/],
+    ["A=abcd\ns3cret=a#b", /^the variable in \S+ \S+ \(line 2\) ends at/],
+    ['B="1\r\n2"\r\nA="a"\r\n\r\nb" # note', /^A in \S+ \S+ \(line 3\) .*see line 5/],
+  ] as const) {
+    writeFileSync(join(cwd, ".env"), text);
+    await assert.rejects(load("env-file", [".env"]), { message });
+  }
+});
+
+test("an invisible character outside a value is refused if it changes the result", async () => {
+  const { cwd, load } = await project({ end: "A=1\r\n\u001a" });
+  for (const text of ['A="1"\u200b', 'A=\u200b"1"', "A=1\n\u001aA=2", "A=1\n\ufe0fA=2"]) {
+    writeFileSync(join(cwd, ".env"), text);
+    await assert.rejects(load("env-file", [".env"]), { message: /^A in .*invisible character/ });
+  }
+  assert.deepEqual(await load("env-file", ["end"]), { A: "1" });
 });
 
 test("an invisible character hides no later assignment, and remains in a value", async () => {
