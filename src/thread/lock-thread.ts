@@ -55,7 +55,10 @@ const engine = new ServedEngine({
 function answer([call, operation, ...parameters]: ToThread): void {
   const method = engine[operation] as (...parameters: unknown[]) => Promise<unknown>;
   method.apply(engine, parameters).then(
-    (value) => send(["answer", call, value]),
+    (value) => {
+      engine.reportTraits();
+      send(["answer", call, value]);
+    },
     (error: unknown) => send(["failure", call, toPlain(error)]),
   );
 }

@@ -77,6 +77,7 @@ export type FromThread =
   | readonly [kind: "shortened", request: number]
   | readonly [kind: "progress", request: number, report: Report]
   | readonly [kind: "changed", watch: number]
+  | readonly [kind: "traits", unused: 0, traits: Traits]
   | readonly [kind: "warning", unused: 0, message: string, options: Warning];
 
 /** The options of `process.emitWarning`. */

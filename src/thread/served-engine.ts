@@ -45,6 +45,7 @@ export class ServedEngine implements Operations {
   readonly #watches = new Map<number, Watch>();
   #loading: Promise<Engine> | undefined;
   #opened: { readonly engine: Engine; readonly alarms: Alarms } | undefined;
+  #reportedPollMs: number | undefined;
 
   constructor(service: Service) {
     this.#service = service;
@@ -77,6 +78,14 @@ export class ServedEngine implements Operations {
     await engine.open({ holdersLiveOn: true });
     this.#opened = { engine, alarms: new Alarms(engine.clock) };
     return await this.describe();
+  }
+
+  /** `triggerPollMs` can change after `open`, when Redlock finds a metered node. */
+  reportTraits(): void {
+    const traits = this.#opened?.engine.traits;
+    if (traits === undefined || traits.triggerPollMs === this.#reportedPollMs) return;
+    this.#reportedPollMs = traits.triggerPollMs;
+    this.#service.send(["traits", 0, { ...traits }]);
   }
 
   async diagnose(): Promise<readonly Finding[]> {

@@ -231,6 +231,7 @@ export class ThreadedEngine implements Engine {
     if (kind === "lost") this.#grants.get(number)?.lost(message[2], message[3]);
     else if (kind === "shortened") this.#grants.get(number)?.shortened?.();
     else if (kind === "progress") deliverReport(this.#progresses.get(number), message[2]);
+    else if (kind === "traits") this.#traits = message[2];
     else if (kind === "warning") process.emitWarning(message[2], message[3]);
     else this.#watches.get(number)?.changed();
   }

@@ -1,15 +1,18 @@
 /** Local servers that imitate what hosted services report. Each test names the source of its behavior. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { eventually } from "../../engine-kit/expect.ts";
 import { startPostgres } from "../../servers/postgres.ts";
 import { TRIGGER_LOG } from "../../src/core/contract/markers.ts";
 import { connect, describeJob, diagnose, scheduleJob, triggerJob } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
+import { threaded } from "../../src/thread/index.ts";
 import { VOLATILE } from "../engines/redis/eviction-stage.ts";
 import { startRelay } from "../engines/redis/relay.ts";
 import { locksOn, oneNodeCluster, server, storeOn } from "../engines/redis/stage.ts";
+import { longTest } from "../support/long-test.ts";
 
 /** Schedules a job on a lazy manager, which learns of its service only afterwards, and triggers it. */
 async function trigger(url, name) {
@@ -48,12 +51,14 @@ test("Neon is durable without fsync, and is not polled", async (t) => {
 });
 
 // Upstash's INFO has the field upstash_version, and upstash/docs, redis/overall/billing.mdx, prices each command.
+function reportUpstash(data) {
+  const at = data.indexOf("redis_git_dirty:");
+  if (at >= 0) data.write("upstash_version:", at);
+}
+
 async function upstash(t) {
   const relay = await startRelay(t, (await server(t)).port);
-  relay.editReply = (data) => {
-    const at = data.indexOf("redis_git_dirty:");
-    if (at >= 0) data.write("upstash_version:", at);
-  };
+  relay.editReply = reportUpstash;
   return relay.url;
 }
 
@@ -65,6 +70,37 @@ test("Redlock does not poll if a node is on Upstash", async (t) => {
   const urls = await Promise.all([server(t).then(({ url }) => url), upstash(t), upstash(t)]);
   await assertPollsOnlyOnRequest(`redlock:${urls.join()}?bootstrap=true&nodeTimeoutMs=1000`);
 });
+
+for (const [name, engineOf] of Object.entries({
+  "the main thread": (url) => url,
+  "a lock thread": (url) => threaded(url, { maxBlockedMs: 60_000 }),
+})) {
+  longTest(`Redlock stops polling when a node on Upstash connects late: ${name}`, async (t) => {
+    const relays = await Promise.all([1, 2, 3].map(async () => startRelay(t, (await server(t)).port)));
+    const [first, , metered] = relays;
+    const url = `redlock:${relays.map((relay) => relay.url).join()}?bootstrap=true&nodeTimeoutMs=1000`;
+    await (await connect(url)).close();
+    metered.editReply = reportUpstash;
+    metered.editCommand = () => metered.reset();
+    const locks = await connect(engineOf(url));
+    const schedule = scheduleJob(locks, "late", { cron: "0 3 29 2 *", timeZone: "UTC" }, () => {});
+    try {
+      await eventually(30_000, "the schedule", async () => (await describeJob(locks, "late")) !== null);
+      await triggerJob(locks, "late");
+      metered.editCommand = () => {};
+      // Each pause is longer than the poll interval.
+      for (let pauses = 0; first.sent !== ""; pauses++) {
+        assert.ok(pauses < 6, "the poll continues");
+        first.sent = "";
+        await sleep(6_000);
+      }
+      await assert.rejects(triggerJob(locks, "late"), { code: "CONFIG", message: /triggerPollMs is 0/ });
+    } finally {
+      await locks.close();
+      await schedule;
+    }
+  });
+}
 
 async function assertNoPausePromised(url, cause) {
   const findings = await diagnose(url);

@@ -51,10 +51,11 @@ const CLOSE_TIMEOUT_MS = 2_000;
 const MAX_ANNOUNCEMENT_MS = 10_000;
 
 export class RedlockEngine implements Engine {
-  traits: Traits;
   readonly clock: Clock;
   readonly maxTtlMs: number;
   readonly markers: Markers = new RedlockMarkers(() => this.#open().group);
+  readonly #traits: Traits;
+  readonly #meteredTraits: Traits;
   readonly #settings: Settings;
   readonly #servers: () => Promise<readonly Server[]>;
   readonly #alarms: Alarms;
@@ -72,7 +73,8 @@ export class RedlockEngine implements Engine {
 
   /** `servers` is called by each `open`. */
   constructor(settings: Settings, clock: Clock, servers: () => Promise<readonly Server[]>) {
-    this.traits = withTriggerPoll(REDLOCK_TRAITS, settings.triggerPollMs);
+    this.#traits = withTriggerPoll(REDLOCK_TRAITS, settings.triggerPollMs);
+    this.#meteredTraits = withTriggerPoll(REDLOCK_TRAITS, settings.triggerPollMs ?? 0);
     this.#settings = settings;
     this.clock = clock;
     this.maxTtlMs = settings.maxTtlMs;
@@ -80,6 +82,11 @@ export class RedlockEngine implements Engine {
     this.#alarms = new Alarms(clock);
     this.#releases = new ReleaseRetries(clock, this.#alarms);
     this.#channel = newRequestId(clock).slice(0, 12);
+  }
+
+  /** A metered node can connect long after `open`, which needs only a majority. */
+  get traits(): Traits {
+    return this.#opened?.group.nodes.some(({ isMetered }) => isMetered) ? this.#meteredTraits : this.#traits;
   }
 
   /** "new": no majority may vote yet, and no node has a history. "restarted": the restart guard applies. */
@@ -134,8 +141,6 @@ export class RedlockEngine implements Engine {
     try {
       if (this.#closed !== undefined) throw new ClosedError();
       await group.connect();
-      if (group.nodes.some(({ isMetered }) => isMetered))
-        this.traits = withTriggerPoll(REDLOCK_TRAITS, this.#settings.triggerPollMs ?? 0);
     } catch (error) {
       await this.#disconnect();
       throw error;

@@ -58,7 +58,7 @@ export class RedlockNode {
   readonly address: string;
   readonly source: Source;
   readonly connection: NodeConnection;
-  /** Whether the server of the latest connection bills each command. */
+  /** Whether a server at this address has billed each command. It is never reset, because a stopped poll does not resume. */
   isMetered = false;
   readonly #parts: NodeParts;
   readonly #release: () => void;
@@ -264,7 +264,7 @@ export class RedlockNode {
     this.#sampleClock(sentMs, ...time, this.#parts.clock.monotonicMs());
     const server = parseInfo(String(info));
     this.#run = runIdOf(server) ?? "";
-    this.isMetered = isMetered(server);
+    this.isMetered ||= isMetered(server);
     this.#record = recordOf(record);
     this.#isOutdated = false;
     this.#voteKey = undefined;

@@ -12,7 +12,6 @@ import { bookkeepingRequest, underCommandLock } from "../records/bookkeeping-req
 import { registerJob } from "../records/job-directory.ts";
 import { type JobHistory, scheduledBy, withClaim } from "../records/job-history.ts";
 import { claimTtlMs, type RunOutcome } from "../records/job-records.ts";
-import type { Versioned } from "../records/marker-register.ts";
 import { mergedPauses, type Pauses, resumedAt } from "../records/pauses.ts";
 import { announce, openTriggerLog } from "../records/trigger-log.ts";
 import type { JobSettings } from "./job-settings.ts";
@@ -39,6 +38,8 @@ export class JobMemory {
   firstReadAtMs: number = Infinity;
   /** This replica has restored a pause, and without polls it would not have seen that pause end. */
   isPauseInDoubt = false;
+  /** The replica's start has recorded that it polls for triggers, or is about to. */
+  isRecordedAsPolling = false;
   readonly #job: JobSettings;
   /** A loss has been found since the history was last compared with the claim. */
   #isHistoryInDoubt = false;
@@ -81,24 +82,35 @@ export class JobMemory {
   /** After a loss, stores the `completed` history. Resolves to false if the job's lock is busy. */
   async restoreHistory(): Promise<boolean> {
     if (!this.#isHistoryInDoubt) return true;
+    const stored = await this.#job.records.history.read();
+    const isCurrent = stored === null || this.completed(stored.value) === stored.value;
+    const isRestored = isCurrent || (await this.#updateHistory((history) => this.completed(history)));
+    this.#isHistoryInDoubt = !isRestored;
+    return isRestored;
+  }
+
+  /** Makes `triggerJob` refuse the job. `isRecordedAsPolling` remains set if the job's lock is busy. */
+  async recordStoppedPoll(): Promise<void> {
+    const { traits } = this.#job.requests.engine;
+    if (await this.#updateHistory((history) => scheduledBy(history, traits))) this.isRecordedAsPolling = false;
+  }
+
+  /** Resolves to false if the job's lock is busy. */
+  async #updateHistory(change: (history: JobHistory) => JobHistory): Promise<boolean> {
     const { requests, records, storedName, ticks, stop } = this.#job;
-    const outdated = async (): Promise<Versioned<JobHistory> | undefined> => {
-      const stored = await records.history.read();
-      return stored !== null && this.completed(stored.value) !== stored.value ? stored : undefined;
-    };
-    const restore = async (lock: HeldLock | null): Promise<boolean> => {
+    const update = async (lock: HeldLock | null): Promise<boolean> => {
       if (lock === null) return false;
-      const stored = await outdated();
-      if (stored === undefined) return true;
+      const stored = await records.history.read();
+      if (stored === null) return true;
+      const history = change(stored.value);
+      if (history === stored.value) return true;
       const { startMs, endMs } = ticks(requests.clock.wallMs(), EXACT);
       lock.assertHeld();
-      await records.writeHistory(stored.version + 1, this.completed(stored.value), endMs - startMs, requests.client);
+      await records.writeHistory(stored.version + 1, history, endMs - startMs, requests.client);
       return true;
     };
     const request = { ...bookkeepingRequest(requests, storedName, 0), ifAvailable: true, signal: stop };
-    const isRestored = (await outdated()) === undefined || (await requests.scoped(request, restore));
-    this.#isHistoryInDoubt = !isRestored;
-    return isRestored;
+    return await requests.scoped(request, update);
   }
 
   async #refresh(): Promise<void> {

@@ -163,6 +163,7 @@ export class JobStart {
       ...(listed !== stored && { reportedMs: Math.min(Number(listed.reportedMs), firstMs) }),
       ...(deadRun && stored.run && { run: { ...stored.run, wasReported: true } }),
     };
+    this.#job.memory.isRecordedAsPolling ||= history.ignoresTriggers === undefined;
     const isCurrent = JSON.stringify(history) === JSON.stringify(stored);
     const update = isCurrent ? undefined : { version: (state.history?.version ?? 0) + 1, history };
     const changeWarning = isSame ? undefined : await movedTick(name, stored.schedule, schedule, nowMs);

@@ -86,11 +86,20 @@ class TriggerWatch {
       const isOff = triggerPollMs === 0;
       // A store within the process loses no notification. Polls would slow down a test that advances its clock by months.
       if (hasRead && !isOff && scope === "process") unwatch ??= engine.watch?.(TRIGGER_LOG, () => this.#wakeUp.abort());
-      if (!hasRead || (!isOff && unwatch === undefined)) await pause(clock, triggerPollMs || DEFAULT_POLL_MS, signal);
+      // One more poll follows the record, and finds a trigger that was accepted just before it.
+      const isDue = isOff ? await this.#recordStop() : unwatch === undefined;
+      if (!hasRead || isDue) await pause(clock, triggerPollMs || DEFAULT_POLL_MS, signal);
       else if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
     }
     unwatch?.();
     this.#isPolling = false;
+  }
+
+  /** Redlock can find a metered node after a job has started. Resolves to whether any job was recorded as polling. */
+  async #recordStop(): Promise<boolean> {
+    const jobs = [...this.#listeners.keys()].filter(({ memory }) => memory.isRecordedAsPolling);
+    for (const { memory } of jobs) await inTurn(this.#requests, () => memory.recordStoppedPoll()).catch(() => {});
+    return jobs.length > 0;
   }
 
   /** Resolves to whether the records of every job have been read. */
