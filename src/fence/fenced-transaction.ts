@@ -55,7 +55,8 @@ export function fencedTransaction<Tx, T, Lock extends HeldLock | LockSet>(
  * Acquires the exclusive lock `name`, begins a transaction, enters the fence, runs `callback`, checks that the lock is
  * still held, commits, and releases the lock. Resolves to the callback's result if the commit succeeded, even if the
  * lock was lost during the commit, because the fence has kept other holders out. `tx` refuses statements after
- * the transaction has ended, so await them all in the callback. A lost lock rolls back without waiting for the callback.
+ * the transaction has ended, so await them all in the callback. A lost lock rolls back without waiting for the callback,
+ * and stays reserved until that ends or the lease expires.
  * Errors: `ConfigError` inside another transaction, for transaction control or MySQL DDL in the callback, and if a
  * savepoint fails concurrently with other statements;
  * those of `locks.request`, `fence.enter`, `transaction` and the callback. It also rejects if the transaction

@@ -76,10 +76,13 @@ for (const [kind, wrap] of Object.entries(MANAGERS)) {
       run(["a", "b"], (tx, set) => (insert(tx), lose(set.locks[1]))),
       (error) => error.code === "LOCK_LOST" && error.lockName === "b" && !error.mayHaveCommitted,
     );
+    const hung = Promise.withResolvers<void>();
     await assert.rejects(
-      run(["a", "b"], (_, set) => lose(set.locks[1]).then(() => new Promise(() => {}))),
+      run(["a", "b"], (_, set) => lose(set.locks[1]).then(() => hung.promise)),
       { code: "LOCK_LOST" },
     );
+    assert.equal(await locks.tryAcquire("a"), null);
+    hung.resolve();
     await options.transaction((tx) => options.fence.enter((...args) => options.query(tx, ...args), "c", 2n ** 62n));
     await assert.rejects(run(["a", "c"], insert), { code: "STALE_TOKEN", resource: "c" });
     const busy = await locks.acquire("b");

@@ -17,6 +17,10 @@ import { originalOf } from "./scope/intercept.ts";
 import { enclosingScopes } from "./scope/scope.ts";
 import { Seal } from "./seal.ts";
 
+/** Keeps a lock reserved for a callback that outlasts its rollback. A mock or a copy of a lock lacks it. */
+const RESERVE_FOR = Symbol.for("holdfast.reserveFor");
+type Reservable = HeldLock & { [RESERVE_FOR]?: (callback: Promise<unknown>, loss: AbortSignal) => void };
+
 export type Held = HeldLock | LockSet;
 type Options = FencedTransactionOptions<unknown>;
 export type Callback = (tx: unknown, held: never) => unknown;
@@ -128,11 +132,24 @@ export class FencedCall {
     held.assertHeld();
     // The connection must not return to the pool while the callback can still use it.
     if (!canEndSession) whenAborted(loss, () => seal.rollBackEarly());
-    return await this.#runCallback(held, call, canEndSession ? loss : undefined);
+    return await this.#runCallback(held, call, loss, canEndSession);
   }
 
-  async #runCallback(held: Held, { attempt, row }: BodyCall, interruption?: AbortSignal): Promise<unknown> {
-    const result = await attempt.run((tx) => this.#callback(tx, held as never), interruption);
+  async #runCallback(
+    held: Held,
+    { attempt, row }: BodyCall,
+    loss: AbortSignal,
+    isInterruptible = true,
+  ): Promise<unknown> {
+    const locks: readonly Reservable[] = "locks" in held ? held.locks : [held];
+    const reserve = (running: Promise<unknown>): void => {
+      for (const lock of locks) lock[RESERVE_FOR]?.(running, loss);
+    };
+    const result = await attempt.run(
+      (tx) => this.#callback(tx, held as never),
+      isInterruptible ? loss : undefined,
+      reserve,
+    );
     held.assertHeld();
     // An error that the callback caught may have ended the transaction, and PostgreSQL answers its COMMIT without an
     // error.

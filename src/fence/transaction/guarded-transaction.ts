@@ -86,8 +86,15 @@ export class TransactionAttempt<Tx> {
     }
   }
 
-  /** Calls `callback` with a `tx` that refuses statements once the callback has settled or `signal` has aborted. */
-  async run(callback: (tx: Tx) => unknown, signal?: AbortSignal): Promise<unknown> {
+  /**
+   * Calls `callback` with a `tx` that refuses statements once the callback has settled or `signal` has aborted.
+   * `onStart` receives the callback's own promise, which can outlast this call.
+   */
+  async run(
+    callback: (tx: Tx) => unknown,
+    signal?: AbortSignal,
+    onStart?: (running: Promise<unknown>) => void,
+  ): Promise<unknown> {
     const scope = this.#scope;
     const guard = this.#guard;
     const tx = (guard?.tx ?? this.tx) as Tx;
@@ -95,6 +102,7 @@ export class TransactionAttempt<Tx> {
       try {
         const work = async (): Promise<unknown> => await this.libraries.runResult(tx, callback(tx));
         const running = descendFrom(scope, () => asCallbackOn(this.#database, work));
+        onStart?.(running);
         const result = await unlessAborted(running, signal);
         // A statement that the callback has started without awaiting it takes a few microtasks to reach the guard.
         if (guard !== undefined) await new Promise<void>((resolve) => nextTick(resolve));

@@ -9,6 +9,8 @@ const SHOWN = Symbol.for("nodejs.util.inspect.custom");
 const SET_AUTO_RENEW = Symbol.for("holdfast.setAutoRenew");
 /** Used by `holdfast/fence`; not part of the public API. */
 const LEASE_MS = Symbol.for("holdfast.leaseMs");
+/** Used by `holdfast/fence`; not part of the public API. */
+const RESERVE_FOR = Symbol.for("holdfast.reserveFor");
 
 export interface HeldLock extends AsyncDisposable {
   readonly name: string;
@@ -108,6 +110,10 @@ class Handle implements HeldLock {
 
   [SET_AUTO_RENEW](isOn: boolean): void {
     this.#hold.setAutoRenew(isOn);
+  }
+
+  [RESERVE_FOR](callback: Promise<unknown>, interruption: AbortSignal): void {
+    this.#hold.reserveFor(callback, interruption);
   }
 
   get [LEASE_MS](): number {

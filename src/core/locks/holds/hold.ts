@@ -80,6 +80,9 @@ export class Hold {
   #controller: AbortController | undefined;
   #event: HoldEvent | undefined;
   #lossListeners: Set<(loss: LockLostError) => void> | undefined;
+  /** One for each running callback of `reserveFor`. */
+  #interruptions: Set<AbortSignal> | undefined;
+  #isReleaseDeferred = false;
 
   constructor(keeper: HoldKeeper, lifecycle: Lifecycle, grant: Grant, resolved: ResolvedRequest) {
     this.name = resolved.name;
@@ -237,10 +240,25 @@ export class Hold {
     if (this.#state === "held") this.interrupt(new LockLostError(this.name, "closing"));
   }
 
+  /**
+   * For a callback whose caller stops waiting when `interruption` aborts with the loss of one of its locks. After a loss,
+   * `release` leaves the name reserved until `callback` has settled or the lease has expired.
+   */
+  reserveFor(callback: Promise<unknown>, interruption: AbortSignal): void {
+    const interruptions = (this.#interruptions ??= new Set()).add(interruption);
+    const settled = (): void => {
+      interruptions.delete(interruption);
+      if (this.#isReleaseDeferred && interruptions.size === 0) void this.#releaseNow();
+    };
+    callback.then(settled, settled);
+  }
+
   release(): Promise<void> {
-    const release = this.#release ?? this.#leave(this.#releaseGrant());
-    this.#transfer?.endWork();
-    return release;
+    const loss = this.#lossOfRunningCallback();
+    if (loss === undefined) return this.#releaseNow();
+    this.#isReleaseDeferred = true;
+    this.abandon(loss);
+    return Promise.resolve();
   }
 
   /** Returns until when the caller may wait for the release, and for the writes before it. Monotonic. */
@@ -349,6 +367,21 @@ export class Hold {
     this.#announceLoss(reason, detail, true);
   }
 
+  #releaseNow(): Promise<void> {
+    const release = this.#release ?? this.#leave(this.#releaseGrant());
+    this.#transfer?.endWork();
+    return release;
+  }
+
+  /** The loss that a callback of `reserveFor` has outlasted, if any. */
+  #lossOfRunningCallback(): LockLostError | undefined {
+    if (this.#interruptions === undefined || this.#interruptions.size === 0 || this.released) return undefined;
+    if (this.#loss !== undefined) return this.#loss;
+    const cause: unknown = [...this.#interruptions].find(({ aborted }) => aborted)?.reason;
+    if (cause === undefined) return undefined;
+    return new LockLostError(this.name, "enclosing-lost", { cause }, "another lock of its transaction was lost");
+  }
+
   /** To `released`. */
   #leave(confirmed: Promise<void>): Promise<void> {
     const lease = this.lease();
@@ -425,7 +458,7 @@ export class Hold {
     if (this.#hasEnded()) return;
     if (nowMs >= this.#endsAtMs && this.#loss?.reason !== "expired") {
       this.#announceLoss("max-hold");
-      void this.release();
+      void this.#releaseNow();
     } else if (nowMs >= Math.min(deadlineMs(lease), this.#endsAtMs)) {
       this.#lose("expired");
       // The server may become reachable again before the lease expires there.

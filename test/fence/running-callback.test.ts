@@ -1,0 +1,54 @@
+/** A fenced callback that outlasts its lock is rolled back at once, but its names stay reserved while it runs. */
+import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
+import { test } from "node:test";
+import { eventually } from "../../engine-kit/expect.ts";
+import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
+import { createWorld, track } from "../core/unreliable-store.ts";
+
+const FORMS = {
+  "a name": (locks, ...rest) => fencedTransaction(locks, "a", ...rest),
+  "a set": (locks, ...rest) => fencedTransaction(locks, ["a", "b"], ...rest),
+  "a held lock": (locks, ...rest) => locks.request("a", (lock) => fencedTransaction(lock, ...rest)),
+  "a handle": async (locks, ...rest) => {
+    const lock = await locks.acquire("a");
+    await fencedTransaction(lock, ...rest).finally(() => lock.release());
+  },
+};
+
+for (const [form, call] of Object.entries(FORMS)) {
+  for (const cause of ["an enclosing loss", "an eviction", "close"]) {
+    if (form === "a handle" && cause === "an enclosing loss") continue;
+    for (const end of ["its callback ends", "its lease expires"]) {
+      test(`after ${cause}, ${form} stays reserved until ${end}`, async () => {
+        const { clock, join } = createWorld();
+        const [{ locks }, { locks: other }] = [await join({ ttlMs: 3_000 }), await join()];
+        const database = new DatabaseSync(":memory:");
+        const options = { fence: sqlFence("sqlite"), ...adapters.sqlite(database) };
+        database.exec(`${options.fence.schema}; CREATE TABLE rows (n)`);
+        const [started, ended] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+        const work = (tx) => (tx.exec("INSERT INTO rows VALUES (1)"), started.resolve(), ended.promise);
+        let result;
+        track(locks.request("outer", () => ((result = track(call(locks, options, work))), new Promise(() => {}))));
+        await started.promise;
+        if (cause === "close") await locks.close({ finishMs: 0 });
+        else {
+          const [{ name, token }] = (await other.query({ name: cause === "an eviction" ? "a" : "outer" })).held;
+          await other.evict(name, token);
+          await clock.advance(10);
+          await eventually(10_000, "the rejection", () => result.status === "LOCK_LOST");
+          assert.deepEqual(database.prepare("SELECT * FROM rows").all(), []);
+        }
+        const successors = (form === "a set" ? ["a", "b"] : ["a"]).map((name) => track(other.acquire(name)));
+        await clock.advance(2_000);
+        assert(successors.every(({ status }) => status === "pending"));
+        if (end === "its callback ends") {
+          ended.resolve();
+          await eventually(10_000, "the rejection", () => result.status === "LOCK_LOST");
+        }
+        await clock.advance(end === "its callback ends" ? 10 : 1_100);
+        assert(successors.every(({ status }) => status === "resolved"));
+      });
+    }
+  }
+}
