@@ -18,6 +18,10 @@ void runBackgroundWork(locks, database, app.log);
 locks.closeOnSignal({
   // nodemon restarts with SIGUSR2, and a terminal that closes sends SIGHUP.
   signals: ["SIGTERM", "SIGINT", "SIGUSR2", "SIGHUP"],
-  beforeClose: () => app.close(),
+  beforeClose() {
+    // A connection that is busy now would otherwise stay open after its response.
+    app.server.keepAliveTimeout = 1;
+    return app.close();
+  },
   afterClose: () => database.connection.close(),
 });

@@ -1,6 +1,8 @@
 /** Runs the programs and the readiness probe of docs/guide/service.md through an outage and a shutdown. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
+import { Agent, request } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
@@ -38,20 +40,23 @@ async function startService(t, framework, changes = {}) {
       () => "refused",
     );
   await until(async () => (await send("POST")) === 200, "the server");
-  return { redis, service, locks, send };
+  return { redis, service, locks, send, port };
 }
 
 for (const framework of ["express", "fastify"]) {
   test(`${framework}: a request that waits for its lock at SIGTERM finishes, and the process exits`, async (t) => {
-    const { service, locks, send } = await startService(t, framework, { "waitMs: 2_000": "waitMs: 60_000" });
+    const { service, locks, send, port } = await startService(t, framework, { "waitMs: 2_000": "waitMs: 60_000" });
     const busy = await locks.acquire("order:7");
-    const response = send("POST");
+    // Like a load balancer, this client keeps its connection open after the response.
+    const agent = new Agent({ keepAlive: true });
+    const response = once(request(`http://127.0.0.1:${port}/pay`, { method: "POST", agent }).end(), "response");
     await until(async () => (await locks.query()).pending.length === 1, "the waiter");
     service.child.kill("SIGTERM");
     await until(async () => (await send("GET")) === "refused", "the server to close");
     await busy.release();
-    assert.equal(await response, 200);
+    assert.equal((await response)[0].resume().statusCode, 200);
     assert.equal((await service.finished).signal, "SIGTERM", service.stderr);
+    assert.doesNotMatch(service.stderr, /HOLDFAST_SHUTDOWN_HOOK/);
     assert.deepEqual((await locks.query()).held, []);
   });
 }

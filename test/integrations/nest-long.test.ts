@@ -118,6 +118,19 @@ test("requests that are waiting for their lock at SIGTERM finish", async (t) => 
   assert.deepEqual(await closed, [null, "SIGTERM"]);
 });
 
+test("an open stream does not keep the application from closing", async () => {
+  const port = await freePort();
+  const changes = {
+    "await app.listen(3000);": `app.use((_: unknown, response: { write(text: string): void }) => response.write("open"));
+      await app.listen(${port}, "127.0.0.1");
+      void fetch("http://127.0.0.1:${port}/").then((response) => (process.kill(process.pid), response.text())).catch(() => {});`,
+    "class AppModule {}": 'class AppModule { onModuleDestroy() { console.log("destroyed"); } }',
+    "process.env.HOLDFAST_URL": '"memory:"',
+  };
+  await compile(addressed(exampleWith("getHttpServer"), changes));
+  await assert.rejects(node("main.js"), { signal: "SIGTERM", stdout: /destroyed/ });
+});
+
 test("with enableShutdownHooks, a locked method finishes after SIGTERM", async () => {
   const slowPayment = `process.kill(process.pid, "SIGTERM");
     await new Promise((resolve) => setTimeout(resolve, 500));

@@ -25,6 +25,8 @@ interface Callbacks {
 export class Lifecycle {
   /** Whether the process may be terminated as soon as the manager has closed. */
   closesOnSignal = false;
+  /** How much of the default times of `close` the `beforeClose` hooks have used. */
+  spentMs = 0;
   /** While draining, only callbacks that hold a lock are granted others: they may need them to finish. */
   #state: "open" | "draining" | "closed" = "open";
   readonly #keeper: HoldKeeper;
@@ -182,7 +184,8 @@ export class Lifecycle {
   /** In real time, so that a test with a manual clock cannot hang. */
   #defaultRules(): DrainRules {
     const hasWork = (): boolean => this.#running.transfer > 0;
-    return { clock: systemClock, lengthMs: DEFAULT_FINISH_MS, awaits: (hold) => hold.hasCallback, hasWork };
+    const lengthMs = DEFAULT_FINISH_MS - this.spentMs;
+    return { clock: systemClock, lengthMs, awaits: (hold) => hold.hasCallback, hasWork };
   }
 
   #explicitRules(lengthMs: number, sinceMs: number): DrainRules {
@@ -194,7 +197,7 @@ export class Lifecycle {
     const { holds } = this.#keeper;
     const mayWait = (): boolean => (isDefault ? rules.hasWork() || [...holds].some(rules.awaits) : rules.lengthMs > 0);
     const joined = isDefault ? this.#drained?.promise : undefined;
-    const startMs = systemClock.monotonicMs();
+    const startMs = systemClock.monotonicMs() - this.spentMs;
     if (joined !== undefined || mayWait()) {
       const drained = joined ?? this.#beginDrain(rules);
       this.#announceClosing(new ClosedError(DRAINING));

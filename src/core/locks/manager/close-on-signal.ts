@@ -12,7 +12,7 @@ import { warn, warnAtExit } from "../../../runtime/warning.ts";
 import { closedInstead } from "../holds/hold.ts";
 import { internals } from "./internals.ts";
 import { type CloseOptions, describe } from "../options.ts";
-import type { ResolvedCloseOnSignal } from "./signal-options.ts";
+import { DEFAULT_HOOK_TIMEOUT_MS, type ResolvedCloseOnSignal } from "./signal-options.ts";
 
 interface Closable {
   close(options?: CloseOptions): Promise<void>;
@@ -100,8 +100,13 @@ const onSignal = Object.assign(
 async function shutDown(hurry: AbortSignal): Promise<void> {
   const all = [...managers];
   if (all.some(([, { beforeClose }]) => beforeClose !== undefined)) {
-    for (const [manager] of all) internals.ofManager(manager)?.lifecycle.endBackgroundWork();
+    const lifecycles = all.flatMap(([manager]) => internals.ofManager(manager)?.lifecycle ?? []);
+    const startMs = systemClock.monotonicMs();
+    for (const lifecycle of lifecycles) lifecycle.endBackgroundWork();
     await Promise.all(all.map(([, options]) => runHook("beforeClose", options, hurry)));
+    // With the default options, the hooks and `close` together then fit Docker's ten seconds.
+    const spentMs = Math.min(systemClock.monotonicMs() - startMs, DEFAULT_HOOK_TIMEOUT_MS);
+    for (const lifecycle of lifecycles) lifecycle.spentMs = spentMs;
   }
   await Promise.allSettled(all.map(([manager, { finishMs }]) => manager.close({ finishMs })));
   await Promise.all(all.map(([, options]) => runHook("afterClose", options, undefined)));

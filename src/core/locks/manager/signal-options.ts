@@ -10,7 +10,8 @@ export interface CloseOnSignalOptions extends CloseOptions {
   signals?: readonly ("SIGTERM" | "SIGINT" | "SIGHUP" | "SIGUSR2" | "SIGQUIT" | "SIGBREAK")[] | undefined;
   /**
    * Stops the application's own work, as Fastify's `() => app.close()` does. Schedules and elections are told to end
-   * first. Until it settles, every lock manager that closes on the signal still grants locks.
+   * first. Until it settles, every lock manager that closes on the signal still grants locks. Up to 4,000 ms of its time
+   * count against the default `finishMs`.
    */
   beforeClose?: (() => unknown) | undefined;
   /** Runs when those managers have closed, before the process ends. Close database pools and clients here. */
@@ -22,7 +23,7 @@ export interface CloseOnSignalOptions extends CloseOptions {
   hookTimeoutMs?: number | undefined;
 }
 
-const DEFAULT_HOOK_TIMEOUT_MS = 4_000;
+export const DEFAULT_HOOK_TIMEOUT_MS = 4_000;
 /** The signals that request termination and can be caught. Node reserves SIGUSR1 for its debugger. */
 const SHUTDOWN_SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR2", "SIGQUIT", "SIGBREAK"];
 
