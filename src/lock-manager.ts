@@ -141,7 +141,8 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /**
    * Rejects pending requests with `ClosedError`, lets running callbacks finish, releases held locks and disconnects. The
    * callbacks may still acquire other locks. The lock of one that outlasts `finishMs` is not released: its signal
-   * aborts, and its lease is left to expire. A callback that awaits `close` while it holds its lock waits for all of
+   * aborts, and it stays reserved until it ends or its lease expires.
+   * A callback that awaits `close` while it holds its lock waits for all of
    * `finishMs`, and then loses the lock. A later call can shorten that time with its own `finishMs`; without one,
    * it waits for the shutdown in progress.
    * An unresponsive store adds at most a few seconds. Without `finishMs`, the whole shutdown ends within ten seconds.

@@ -47,6 +47,7 @@ export interface Operations {
   abort(request: number): Promise<void>;
   /** Withdraws all pending ones, as `Engine.withdraw` does. */
   withdraw(why: string, options: WithdrawOptions | undefined): Promise<void>;
+  flush(name: string): Promise<void>;
   renew(request: number, ttlMs: number | undefined): Promise<void>;
   handOver(request: number, ttlMs: number): Promise<void>;
   leave(request: number, how: "release" | "discard"): Promise<void>;

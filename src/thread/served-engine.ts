@@ -10,6 +10,7 @@ import type {
   RequestSpec,
   WithdrawOptions,
 } from "../core/contract/engine.ts";
+import { flush } from "../core/contract/flush.ts";
 import { inspectMany } from "../core/contract/inspect-many.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
@@ -130,6 +131,10 @@ export class ServedEngine implements Operations {
 
   async withdraw(why: string, options: WithdrawOptions | undefined): Promise<void> {
     this.#open.engine.withdraw(new ClosedError(why), options);
+  }
+
+  async flush(name: string): Promise<void> {
+    await flush(this.#open.engine, name);
   }
 
   async renew(request: number, ttlMs: number | undefined): Promise<void> {

@@ -158,6 +158,11 @@ export class ThreadedEngine implements Engine {
     this.#thread?.then((thread) => thread.call("withdraw", reason.message, options)).catch(() => {});
   }
 
+  /** @internal */
+  async flush(name: string): Promise<void> {
+    await (await this.#thread)?.call("flush", name);
+  }
+
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;

@@ -1,7 +1,10 @@
 /** On every engine, `close` keeps the lock of a running callback, and listings name an enclosing lock. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { eventually, within } from "../../engine-kit/expect.ts";
 import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
 import { connect } from "../../src/index.ts";
@@ -9,6 +12,7 @@ import { threaded } from "../../src/thread/index.ts";
 import { longRows, sample } from "../support/extent.ts";
 import { RECORD_ENGINES, startStore } from "../support/stores.ts";
 import { releaseModule } from "../upgrade/release-module.ts";
+import { createWorld, track } from "./unreliable-store.ts";
 
 const ROWS = [
   "sqlite",
@@ -57,7 +61,14 @@ describe("running callbacks", { concurrency: 2 }, () => {
         assert.equal(await other.tryAcquire("running"), null);
         assert.deepEqual([await isHeld("handle"), await isHeld("prompt")], [false, false]);
         assert.equal((await end()).reason, "closed");
-        if (engine === "sqlite" || engine === "zookeeper") assert.equal(await isHeld("running"), false);
+        assert.equal(await isHeld("running"), false);
+      });
+
+      test("a process with a callback that never ends exits after close, with its other requests removed", async () => {
+        await other.acquire("taken");
+        const program = join(import.meta.dirname, "closing-program.ts");
+        await promisify(execFile)(process.execPath, [program, store.url, ...thread], { timeout: PATIENCE_MS });
+        assert.deepEqual([await isHeld("other"), (await other.query({ name: "taken" })).pending], [false, []]);
       });
 
       test("the lease of a callback that never ends expires", async () => {
@@ -89,3 +100,23 @@ describe("running callbacks", { concurrency: 2 }, () => {
     });
   }
 });
+
+for (const downMs of [500, Infinity]) {
+  test(`close waits two seconds for the other releases in an outage of ${downMs} ms, then lets the process exit`, async () => {
+    const { clock, join: joinWorld } = createWorld();
+    const { locks, link, store } = await joinWorld();
+    await locks.acquire("handle");
+    track(locks.request("running", () => new Promise(() => {})));
+    await clock.settle();
+    link.isDown = true;
+    // A read may succeed before a release does.
+    store.inspect = async () => [];
+    const closed = track(locks.close({ finishMs: 0 }));
+    await new Promise((resolve) => setImmediate(resolve));
+    await clock.advance(500);
+    assert.equal(closed.status, "pending");
+    link.isDown = downMs > 500;
+    await clock.advance(link.isDown ? 1_600 : 1_100);
+    assert.deepEqual([closed.status, clock.keptAliveBy], ["resolved", 0]);
+  });
+}

@@ -245,6 +245,12 @@ export interface Engine {
   /** Rejects pending requests with `reason`, by default all except inner ones. Held locks are unaffected. */
   withdraw(reason: ClosedError, options?: WithdrawOptions): void;
   /**
+   * Resolves when no release or withdrawal is in flight. `name` is a lock that it may read to find that out. Without
+   * this method, the engine must answer a read after them.
+   * @internal
+   */
+  flush?(name: string): Promise<void>;
+  /**
    * Rejects pending requests with `ClosedError`, waits briefly for releases in flight, and disconnects. Does not
    * release held locks. Idempotent; also called on an engine that was never opened.
    */

@@ -205,6 +205,11 @@ export class LeaseEngine implements Engine {
       if (includesInner || request.spec.isInner !== true) request.abandon(reason);
   }
 
+  /** @internal */
+  flush(): Promise<void> {
+    return this.#connection.releases.idle();
+  }
+
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;

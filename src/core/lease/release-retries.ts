@@ -29,7 +29,7 @@ export class ReleaseRetries {
   /** One alarm for each release in flight, which abandons it. */
   readonly #deadlines: Alarms;
   readonly #retriesByName = new Map<string, Set<Retry>>();
-  #onIdle: (() => void) | undefined;
+  #idle: PromiseWithResolvers<void> | undefined;
   #isFinishing = false;
   #closed = false;
 
@@ -58,7 +58,9 @@ export class ReleaseRetries {
       unlist?.();
       lapse.cancel();
       resolve();
-      if (this.#deadlines.isEmpty) this.#onIdle?.();
+      if (!this.#deadlines.isEmpty) return;
+      this.#idle?.resolve();
+      this.#idle = undefined;
     };
     const failed = (error: unknown): void => {
       if (error instanceof ClientClosedError) {
@@ -135,16 +137,20 @@ export class ReleaseRetries {
     removeAfter(MAX_RETRY_MS);
   }
 
+  /** Resolves when no release is in flight. */
+  idle(): Promise<void> {
+    return this.#deadlines.isEmpty ? Promise.resolve() : (this.#idle ??= Promise.withResolvers()).promise;
+  }
+
   /** Resolves when no release is in flight, or abandons the remaining ones after `patienceMs`. */
   async finish(patienceMs: number): Promise<void> {
     this.#isFinishing = true;
     await new Promise<void>((resolve) => {
       const alarm = this.#alarms.set(this.#clock.monotonicMs() + patienceMs, resolve);
-      this.#onIdle = () => {
+      void this.idle().then(() => {
         alarm.cancel();
         resolve();
-      };
-      if (this.#deadlines.isEmpty) this.#onIdle();
+      });
     });
     this.#closed = true;
     this.#deadlines.flush();

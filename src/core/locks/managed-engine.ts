@@ -19,6 +19,7 @@ import type {
   Traits,
   WithdrawOptions,
 } from "../contract/engine.ts";
+import { flush } from "../contract/flush.ts";
 import type { Markers } from "../contract/markers.ts";
 
 /** A call that waits for the engine to open. */
@@ -148,6 +149,10 @@ export class ManagedEngine implements Engine {
     if (options?.includesInner !== true) this.#isShuttingDown = true;
     for (const call of this.#deferred) if (call.isWithdrawable) call.fail(reason);
     if (this.#state === "open") this.#engine.withdraw(reason, options);
+  }
+
+  flush(name: string): Promise<void> {
+    return this.#call(() => flush(this.#engine, name));
   }
 
   async close(): Promise<void> {

@@ -9,7 +9,7 @@ import { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { ReleaseRetries } from "../../core/lease/release-retries.ts";
-import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
+import type { Engine, Grant, Queue, RequestSpec, Traits, WithdrawOptions } from "../../core/contract/engine.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
@@ -240,9 +240,18 @@ export class RedlockEngine implements Engine {
     return evict(this.#open().group, name, token);
   }
 
-  withdraw(reason: ClosedError): void {
+  withdraw(reason: ClosedError, { includesInner }: WithdrawOptions = {}): void {
     this.#withdrawing.abort(reason);
     for (const withdrawn of this.#onWithdraw) withdrawn(reason);
+    if (!includesInner) return;
+    this.#closing.abort(reason);
+    this.#opened?.group.stopWatching();
+  }
+
+  /** @internal */
+  async flush(): Promise<void> {
+    await Promise.allSettled(this.#waiting);
+    await this.#releases.idle();
   }
 
   close(): Promise<void> {
@@ -252,9 +261,7 @@ export class RedlockEngine implements Engine {
 
   async #close(): Promise<void> {
     const reason = new ClosedError();
-    this.withdraw(reason);
-    this.#closing.abort(reason);
-    this.#opened?.group.stopWatching();
+    this.withdraw(reason, { includesInner: true });
     // Aborted requests settle asynchronously, and only then begin to release their votes.
     await withTimeout(this.clock, CLOSE_TIMEOUT_MS, Promise.allSettled(this.#waiting), () => reason).catch(() => {});
     await this.#releases.finish(CLOSE_TIMEOUT_MS);

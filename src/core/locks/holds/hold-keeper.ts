@@ -80,12 +80,19 @@ export class HoldKeeper {
 
   /** Keeps the process alive until the returned function is called, which must happen once. */
   stayAlive(): () => void {
-    if (this.#operations++ === 0) this.#alive = this.clock.stayAlive();
+    this.#operations++;
+    this.#alive ??= this.clock.stayAlive();
     return this.#done;
   }
 
+  /** Stops keeping the process alive for the operations in progress. */
+  letExit(): void {
+    this.#alive?.cancel();
+    this.#alive = undefined;
+  }
+
   readonly #done = (): void => {
-    if (--this.#operations === 0) this.#alive?.cancel();
+    if (--this.#operations === 0) this.letExit();
   };
 
   #checkClocksLater(): void {

@@ -227,8 +227,8 @@ export class Lifecycle {
   }
 
   /**
-   * The remaining holds have running callbacks, and their leases are left to expire. Disconnecting would end a session,
-   * or the presence of a process on its machine, and free them at once. Such an engine closes after the last of them.
+   * The remaining holds have running callbacks, so the engine closes after the last of them has been released or has
+   * expired. Disconnecting would end a session and free them at once, or leave them unprotected from a loss of data.
    */
   async #closeEngine(): Promise<void> {
     const { alarms, engine, holds } = this.#keeper;
@@ -239,17 +239,16 @@ export class Lifecycle {
       await yieldToEventLoop();
     }
     const [remaining] = holds;
-    if (remaining === undefined || (engine.traits.lease !== "session" && engine.traits.scope !== "machine")) {
-      return await disconnect();
-    }
+    if (remaining === undefined) return await disconnect();
     let disconnected: Promise<void> | undefined;
     this.#onLastHoldEnded = () => void (disconnected ??= disconnect().catch(() => {}));
-    // These engines work in order, so this read is answered after the releases.
-    const read = engine.inspect(remaining.name, { holdersOnly: true }).catch(() => {});
+    const flushed = engine.flush(remaining.name).catch(() => {});
     await this.#awaitAtMost(
       RELEASES_MS,
-      read.then(() => disconnected),
+      flushed.then(() => disconnected),
     );
+    // Overdue releases are retried in the background.
+    this.#keeper.letExit();
   }
 
   #awaitAtMost(limitMs: number, work: Promise<void>): Promise<void> {
