@@ -9,6 +9,9 @@ import { JOB_RECORD_PREFIX } from "./markers.ts";
 /** The prefix hides the notes from listings, and exempts them from a recovery pause. */
 export const EVICTION_NOTES: string = `${JOB_RECORD_PREFIX}evictions`;
 
+/** A note is optional, so it must not hold up an eviction or a listing for longer than this. */
+export const NOTE_TIMEOUT_MS = 1_000;
+
 /** The label of the note for the holder of `name` with `token`. */
 export function noteLabel(name: string, token: bigint): string {
   return `${token} ${name}`.slice(0, MAX_LABEL_LENGTH).toWellFormed();

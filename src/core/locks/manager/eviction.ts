@@ -1,7 +1,8 @@
 /** Evicts a holder, and leaves a note of that for listings. */
 import { NotSupportedError } from "../../../runtime/errors.ts";
+import { waitAtMost } from "../../../runtime/timeouts.ts";
 import type { Client, Engine } from "../../contract/engine.ts";
-import { EVICTION_NOTES, noteLabel } from "../../contract/eviction-notes.ts";
+import { EVICTION_NOTES, NOTE_TIMEOUT_MS, noteLabel } from "../../contract/eviction-notes.ts";
 import { withLabel } from "../codec.ts";
 
 /** Only covers the time between the grant of a note and its release. */
@@ -23,7 +24,10 @@ export async function evictHolder(engine: Engine, client: Client, eviction: Evic
   if (graceMs === undefined || !(await engine.evict(name, token, graceMs))) return false;
   if (graceMs > 0 && engine.traits.minHold) {
     // The eviction has succeeded. Without its note, it is only listed as kept.
-    await leaveNote(engine, withLabel(client, noteLabel(name, token)), graceMs).catch(() => {});
+    const overdue = new AbortController();
+    const note = leaveNote(engine, withLabel(client, noteLabel(name, token)), graceMs, overdue.signal);
+    await waitAtMost(engine.clock, NOTE_TIMEOUT_MS, note);
+    overdue.abort();
   }
   return true;
 }
@@ -45,18 +49,21 @@ async function timeToStopMs(engine: Engine, name: string, token: bigint): Promis
   return Math.ceil(holder.remainingMs ?? 0);
 }
 
-async function leaveNote(engine: Engine, client: Client, graceMs: number): Promise<void> {
-  const grant = await engine.request({
-    name: EVICTION_NOTES,
-    client,
-    mode: "shared",
-    limit: Infinity,
-    ttlMs: NOTE_LEASE_MS,
-    graceMs: 0,
-    minHoldMs: Math.max(MIN_NOTE_MS, graceMs),
-    wait: false,
-    steal: false,
-    isInner: true,
-  });
+async function leaveNote(engine: Engine, client: Client, graceMs: number, signal: AbortSignal): Promise<void> {
+  const grant = await engine.request(
+    {
+      name: EVICTION_NOTES,
+      client,
+      mode: "shared",
+      limit: Infinity,
+      ttlMs: NOTE_LEASE_MS,
+      graceMs: 0,
+      minHoldMs: Math.max(MIN_NOTE_MS, graceMs),
+      wait: false,
+      steal: false,
+      isInner: true,
+    },
+    signal,
+  );
   await grant?.release();
 }
