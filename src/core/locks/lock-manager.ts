@@ -13,7 +13,7 @@ import { readHandedOver } from "./holds/hand-over.ts";
 import type { HeldLock } from "./holds/held-lock.ts";
 import { evictHolder } from "./manager/eviction.ts";
 import { internals } from "./manager/internals.ts";
-import { acquireSet, FOR_CALLBACK, inByteOrder, type LockSet } from "./recipes/lock-set.ts";
+import { acquireSet, FOR_CALLBACK, type ForCallback, inByteOrder, type LockSet } from "./recipes/lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
 import { openEngine } from "./manager/open-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./recipes/named-lock.ts";
@@ -108,7 +108,7 @@ export class EngineLockManager {
     const ordered = inByteOrder(names);
     const given = forWait(options);
     const resolved = this.#requests.check(ordered[0] ?? "", given);
-    return await acquireSet(this.#requests, ordered, resolved, FOR_CALLBACK in given);
+    return await acquireSet(this.#requests, ordered, resolved, (given as ForCallback)[FOR_CALLBACK]);
   }
 
   mutex(name: string, options: MutexOptions = {}): Mutex {

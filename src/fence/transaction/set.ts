@@ -19,7 +19,7 @@ export async function requestAll<T>(
   run: (set: LockSet) => Promise<T>,
 ): Promise<T> {
   if (typeof locks.acquireAll !== "function") return await requestEach(locks, names, options, run, []);
-  const forCallback = { ...options, [FOR_CALLBACK]: true };
+  const forCallback = { ...options, [FOR_CALLBACK]: {} };
   const set: Scoped = await locks.acquireAll(names, forCallback);
   try {
     return await (set[RUN_INSIDE]?.(() => run(set)) ?? run(set));

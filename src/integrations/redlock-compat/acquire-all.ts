@@ -1,12 +1,13 @@
 /** Acquires the Holdfast locks of any number of resources. */
-import { HeldLockSet, MAX_NAMES } from "../../core/locks/recipes/lock-set.ts";
+import { type ForCallback, HeldLockSet, MAX_NAMES } from "../../core/locks/recipes/lock-set.ts";
 import type { AcquireOptions, HoldfastError, LockManager, LockSet } from "../../index.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { isPause } from "./errors.ts";
+import { RUN_INSIDE, runInside } from "./timed-lock.ts";
 
 const SHORT_WAIT_MS = 1_000;
 
-type Options = AcquireOptions & { readonly waitMs: number };
+type Options = AcquireOptions & ForCallback & { readonly waitMs: number };
 
 /** `redlock` does not limit the number of resources. The parts are acquired in the order that one set would use. */
 export async function acquireAll(locks: LockManager, names: readonly string[], options: Options): Promise<LockSet> {
@@ -23,10 +24,17 @@ export async function acquireAll(locks: LockManager, names: readonly string[], o
     await Promise.all(parts.map((part) => part.release()));
     throw error;
   }
-  return new HeldLockSet(
+  const set = new HeldLockSet(
     "exclusive",
     parts.flatMap((part) => part.locks),
   );
+  return Object.defineProperty(set, RUN_INSIDE, { value: (work: () => Promise<unknown>) => runInsideAll(parts, work) });
+}
+
+async function runInsideAll([part, ...rest]: readonly LockSet[], work: () => Promise<unknown>): Promise<unknown> {
+  // Each lock of a part adds stack frames.
+  await Promise.resolve();
+  return await (part === undefined ? work() : runInside(part, () => runInsideAll(rest, work)));
 }
 
 /** `waitMs` includes the round trips, so a short wait could end before the store has answered. `waitMs: 0` cannot. */

@@ -4,6 +4,7 @@
  */
 import { hostname } from "node:os";
 import { acceptedRisks } from "../../config/accept.ts";
+import { type CallbackCall, FOR_CALLBACK } from "../../core/locks/recipes/lock-set.ts";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { isRetryable, temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { ConfigError, type HoldfastError, type LockLostError, type LockManager } from "../../index.ts";
@@ -35,6 +36,8 @@ export type Target = Iterable<Client> | LockManager | (() => Promise<LockManager
 export interface Claim {
   readonly keys: readonly Key[];
   readonly value: string;
+  /** Present for `using`, whose attempts end when an enclosing lock is lost. */
+  readonly call?: CallbackCall | undefined;
   /** Absent if only the legacy keys are held, or if the lock was rebuilt from its value. */
   timed?: TimedLock | undefined;
   /** Whether reservations stand in for the Holdfast layer. */
@@ -108,7 +111,8 @@ export class Locker {
     isScoped = false,
   ): Promise<Term & { claim: Claim }> {
     checkDuration(duration);
-    const claim: Claim = { keys: keysOf(resources), value: Buffer.from(systemClock.randomBytes(16)).toString("hex") };
+    const value = Buffer.from(systemClock.randomBytes(16)).toString("hex");
+    const claim: Claim = { keys: keysOf(resources), value, call: isScoped ? {} : undefined };
     const { retryDelay, retryJitter } = settings;
     const window = new RetryWindow(settings, this.clients.length > 0 ? retryDelay : retryDelay + retryJitter);
     const failures = new FailureStreak();
@@ -221,6 +225,7 @@ export class Locker {
       const isSwitchover = this.#legacy !== undefined && temporaryConditionOf(failure) === "read-only";
       if (failure instanceof TypeError || (code === "CONFIG" && !isSwitchover) || code === "NOT_SUPPORTED")
         throw failure;
+      if (code === "LOCK_LOST" && (failure as LockLostError).reason === "enclosing-lost") throw failure;
       const isBusy = code === "LOCK_TIMEOUT" || code === "LOCK_LOST";
       const error = isBusy ? resourceLocked(0, keys.length, { cause: failure }) : (failure as Error);
       this.#report(error);
@@ -253,7 +258,7 @@ export class Locker {
   }
 
   /** Resolves to undefined if the engine cannot run. */
-  async #hold({ keys, value }: Claim, duration: number, window: RetryWindow): Promise<TimedLock | undefined> {
+  async #hold({ keys, value, call }: Claim, duration: number, window: RetryWindow): Promise<TimedLock | undefined> {
     if (keys.length === 0) return undefined;
     const source = this.#source;
     const done = source.retain();
@@ -279,6 +284,7 @@ export class Locker {
         ttlMs: leaseFor(duration, source.maxLeaseMs),
         signal: watch && starting.signal,
         label: this.clients.length > 0 ? labelOf(value) : undefined,
+        [FOR_CALLBACK]: call,
       });
       source.hasGranted = true;
       return new TimedLock(held, locks.traits.lease === "lease" ? source.maxLeaseMs : undefined, done);

@@ -6,10 +6,16 @@ const MIN_LEASE_MS = 100;
 /** A holder cannot rely on the last percent of a lease. */
 const USABLE_SHARE = 0.985;
 const SET_AUTO_RENEW = Symbol.for("holdfast.setAutoRenew");
-const RUN_INSIDE = Symbol.for("holdfast.runInside");
+export const RUN_INSIDE: unique symbol = Symbol.for("holdfast.runInside");
 
 export function leaseFor(duration: number, maxLeaseMs: number): number {
   return Math.min(Math.max(duration, MIN_LEASE_MS), maxLeaseMs);
+}
+
+/** Runs `work` like the callback of `request`: a graceful shutdown waits for it and still grants it other locks. */
+export function runInside<T>(held: LockSet, work: () => Promise<T>): Promise<T> {
+  const inside = (held as { [RUN_INSIDE]?: (run: typeof work) => Promise<T> })[RUN_INSIDE];
+  return inside === undefined ? work() : inside(work);
 }
 
 export class TimedLock {
@@ -51,12 +57,6 @@ export class TimedLock {
     const leftMs = isCovered ? Math.min(validMs, this.held.remainingMs()) : validMs;
     this.#schedule(systemClock.monotonicMs() + leftMs, expired);
     return leftMs;
-  }
-
-  /** Runs `work` like the callback of `request`: a graceful shutdown waits for it and still grants it other locks. */
-  runInside<T>(work: () => Promise<T>): Promise<T> {
-    const inside = (this.held as { [RUN_INSIDE]?: (run: typeof work) => Promise<T> })[RUN_INSIDE];
-    return inside === undefined ? work() : inside(work);
   }
 
   release(): Promise<void> {

@@ -3,6 +3,7 @@ import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { ExecutionError, noQuorum, ResourceLockedError } from "./errors.ts";
 import type { Settings } from "./input.ts";
 import { type Claim, type Locker, tokensOf } from "./locker.ts";
+import { runInside } from "./timed-lock.ts";
 
 /** Aborts when the lock is lost; `error` is the reason. `tokens` has the fencing token of each resource. */
 export type RedlockAbortSignal = AbortSignal & { error?: Error; tokens?: ReadonlyMap<string, bigint> };
@@ -31,7 +32,7 @@ export async function runLocked<T>(
   else held?.signal.addEventListener("abort", lost, { once: true });
   const stop = locker.hasLegacyKeys ? keepKeys(locker, claim, duration, settings, expiration, abort) : undefined;
   try {
-    const result = await (claim.timed === undefined ? routine(signal) : claim.timed.runInside(() => routine(signal)));
+    const result = await (held === undefined ? routine(signal) : runInside(held, () => routine(signal)));
     if (held?.isHeld() === false) {
       // After a suspend the clocks disagree, and only the store knows whether the lock is still held.
       await held.renew().catch((cause: unknown) => {
@@ -47,7 +48,7 @@ export async function runLocked<T>(
 }
 
 /**
- * Extends the legacy keys until the returned function is called. Aborts at the expiration even if Redis never responds.
+ * Extends the legacy keys until the returned function is called or the Holdfast layer is lost. Aborts at the expiration even if Redis never responds.
  */
 function keepKeys(
   locker: Locker,
@@ -83,8 +84,12 @@ function keepKeys(
     if (error.cause instanceof ResourceLockedError) stop(error);
     else next = systemClock.after(RETRY_MS, extend);
   };
-  const extend = (): void =>
-    void locker.extendKeys(claim, duration, { ...settings, retryCount: 0 }).then(extended, failed);
+  const extend = (): void => {
+    const held = claim.timed?.held;
+    // The notice of a graceful shutdown also aborts the signal, while the lock stays held.
+    if (held?.signal.aborted && !held.isHeld()) stop();
+    else void locker.extendKeys(claim, duration, { ...settings, retryCount: 0 }).then(extended, failed);
+  };
   extended({ expiration: firstExpiration });
   return stop;
 }

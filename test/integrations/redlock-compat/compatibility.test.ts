@@ -7,7 +7,7 @@ import { createClient } from "redis";
 import { aborted, eventually, rejection } from "../../../engine-kit/expect.ts";
 import { startRedis } from "../../../servers/redis.ts";
 import { memory } from "../../../src/engines/memory/index.ts";
-import { connect, EngineUnavailableError } from "../../../src/index.ts";
+import { connect, EngineUnavailableError, LockLostError } from "../../../src/index.ts";
 import { ExecutionError, LockError, Redlock } from "../../../src/integrations/redlock-compat/index.ts";
 import { Redlock as Redlock4 } from "../../../src/integrations/redlock-compat/redlock4.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
@@ -222,4 +222,60 @@ test("a lock that is left to expire is published as released, and an evicted one
   await locks.evict("evicted", (await redlock.acquire("evicted", LONG)).tokens.get("evicted"), { graceMs: 0 });
   await eventually(30_000, "it is evicted", async () => events.includes("evicted lost"));
   assert.deepEqual(events, ["left released", "evicted lost"]);
+});
+
+test("a waiting using rejects when the enclosing one is lost", async (t) => {
+  const { locks, redlock } = await inMemory(t);
+  await locks.acquire("inner");
+  const outer = redlock.using(["outer"], LONG, async (signal) => {
+    const inner = rejection(redlock.using(["inner"], LONG, { retryCount: 100 }, async () => {}));
+    await eventually(LONG, "the waiter", async () => (await locks.query()).pending.length === 1);
+    await locks.evict("outer", signal.tokens.get("outer"));
+    return Promise.reject(await inner);
+  });
+  await assert.rejects(outer, { reason: "enclosing-lost" });
+  assert.deepEqual((await locks.query()).pending, []);
+});
+
+test("a using does not start if the enclosing lock is lost between two of its attempts", async (t) => {
+  const { locks } = await inMemory(t);
+  let inner;
+  const outer = locks.request("outer", async (lock) => {
+    const acquireAll = t.mock.fn((names, options) => locks.acquireAll(names, options));
+    acquireAll.mock.mockImplementationOnce(async (names, options) => {
+      const set = await locks.acquireAll(names, options);
+      await set.release();
+      await locks.evict("outer", lock.token);
+      await aborted(lock.signal);
+      throw new LockLostError("inner", "expired");
+    });
+    await (inner = new Redlock({ ...locks, acquireAll }).using(["inner"], LONG, async () => {}));
+  });
+  await assert.rejects(outer, { reason: "evicted" });
+  await assert.rejects(inner, { reason: "enclosing-lost" });
+});
+
+test("close keeps the locks of a running using with more resources than one set holds", async (t) => {
+  const { locks, redlock } = await inMemory(t);
+  const names = Array.from({ length: 3_001 }, (_, index) => `n${index}`);
+  let released = 0;
+  const count = () => released++;
+  subscribe("holdfast:released", count);
+  t.after(() => unsubscribe("holdfast:released", count));
+  const routine = async () => (await locks.close({ finishMs: 0 }), Promise.reject(new Error(`${released} released`)));
+  await assert.rejects(redlock.using(names, LONG, routine), /^Error: 0 released/);
+});
+
+test("an evicted using that never ends lets its legacy key expire", async (t) => {
+  const { servers, clients } = await onRedis(t, 1, { backdated: true });
+  const started = Promise.withResolvers();
+  const routine = (signal) => (started.resolve(signal), new Promise(() => {}));
+  new Redlock(clients).using(["sync"], 3_000, routine).catch(started.reject);
+  const signal = await started.promise;
+  const locks = await connect(servers[0].url);
+  t.after(() => locks.close());
+  const [{ name, token }] = (await locks.query()).held;
+  assert.deepEqual([await clients[0].exists("sync"), await locks.evict(name, token)], [1, true]);
+  await aborted(signal);
+  await eventually(15_000, "the key to expire", async () => (await clients[0].exists("sync")) === 0);
 });

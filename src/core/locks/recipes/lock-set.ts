@@ -38,6 +38,16 @@ const RUN_INSIDE = Symbol.for("holdfast.runInside");
 /** The key of an option of `acquireAll` that declares that a callback will run under the set. */
 export const FOR_CALLBACK: unique symbol = Symbol.for("holdfast.forCallback");
 
+/** The value of that option. A caller that retries passes the same object, so that a loss in between also counts. */
+export interface CallbackCall {
+  /** Set by the first attempt. */
+  requires?: readonly Hold[];
+}
+
+export interface ForCallback {
+  readonly [FOR_CALLBACK]?: CallbackCall | undefined;
+}
+
 export class HeldLockSet implements LockSet {
   readonly names: readonly string[];
   readonly mode: LockMode;
@@ -109,18 +119,19 @@ export function inByteOrder(names: readonly string[]): string[] {
   return keyed.sort((left, right) => Buffer.compare(left.bytes, right.bytes)).map(({ name }) => name);
 }
 
-/** Acquires all of `names`, which are sorted, or none. With `isForCallback`, the loss of an enclosing lock ends the wait. */
+/** Acquires all of `names`, which are sorted, or none. With `call`, the loss of an enclosing lock ends the wait. */
 export async function acquireSet(
   requests: Requests,
   names: readonly string[],
   given: ResolvedRequest,
-  isForCallback: boolean,
+  call: CallbackCall | undefined,
 ): Promise<LockSet> {
-  const requires = requests.nesting.requiredHolds();
+  const requires = call?.requires ?? requests.nesting.requiredHolds();
+  if (call !== undefined) call.requires = requires;
   const resolved = { ...withinFirst(given, requests.nesting.enclosingHolds()), requires };
   const acquire = (it: ResolvedRequest): Promise<readonly Hold[]> => new SetAcquisition(requests, names, it).run();
   const holds = await requests.backlog.run(SET_BYTES, () =>
-    isForCallback ? requests.enclosed(resolved, acquire) : acquire(resolved),
+    call !== undefined ? requests.enclosed(resolved, acquire) : acquire(resolved),
   );
   const locks = holds.map((hold) => handleFor(hold));
   // Each lock has a scope, so that deadlock detection and a shutdown know all that the callback holds.
