@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { EngineUnavailableError } from "../../src/index.ts";
+import { sleep } from "../../src/runtime/clock.ts";
 import { createWorld, track, watchWarnings } from "./unreliable-store.ts";
 
 async function setUp(t, defaults = {}) {
@@ -127,3 +128,19 @@ test("one request that keeps failing is no outage while the store serves others"
   }
   assert.deepEqual(states(), []);
 });
+
+for (const othersSucceed of [false, true]) {
+  test(`a renewal that times out is ${othersSucceed ? "no outage if later ones succeed" : "dated from when it was sent"}`, async (t) => {
+    const { clock, store, locks, events } = await setUp(t);
+    await locks.acquire("held");
+    if (othersSucceed) await clock.advance(4_000).then(() => locks.acquire("other"));
+    const timesOut = () => sleep(clock, 5_000).then(() => Promise.reject(new EngineUnavailableError("no response")));
+    const renew = store.renew.bind(store);
+    store.renew = (renewals) => (renewals[0].name === "held" ? timesOut() : renew(renewals));
+    await clock.advance(othersSucceed ? 11_500 : 15_500);
+    assert.deepEqual(
+      events.map(({ durationMs }) => durationMs),
+      othersSucceed ? [] : [5_000],
+    );
+  });
+}

@@ -51,6 +51,8 @@ export class Contact {
   #heardAtMs = -Infinity;
   /** The time of the last response to a request. A probe does not count, because a read can succeed where writes hang. */
   #servedAtMs = -Infinity;
+  /** The time of the last response to a renewal. */
+  #renewedAtMs = -Infinity;
   /** When a request last found the shard unavailable. */
   #failedAtMs = -Infinity;
   /** When the last probe ended; `Infinity` while one is in flight. */
@@ -81,12 +83,16 @@ export class Contact {
     this.#outages.failed(this.#shard, Math.max(this.#failedAtMs - silenceMs, this.#servedAtMs), failure);
   }
 
-  /** An automatic renewal has ended, with `error` if it failed. */
-  renewalEnded(error: unknown): void {
-    if (isRetryable(error)) return this.#outages.failed(this.#shard, this.#stopwatch.nowMs(), error);
+  /** An automatic renewal has ended after `durationMs`, with `error` if it failed. */
+  renewalEnded(durationMs: number, error: unknown): void {
+    const nowMs = this.#stopwatch.nowMs();
+    if (isRetryable(error)) {
+      const sinceMs = Math.max(nowMs - durationMs, this.#servedAtMs, this.#renewedAtMs);
+      return this.#outages.failed(this.#shard, sinceMs, error);
+    }
+    this.#renewedAtMs = nowMs;
     // A store can renew leases while it refuses requests, as in a recovery pause.
-    const areRequestsFailing =
-      this.#failedAtMs > this.#servedAtMs && this.#stopwatch.nowMs() - this.#failedAtMs < REPORT_INTERVAL_MS;
+    const areRequestsFailing = this.#failedAtMs > this.#servedAtMs && nowMs - this.#failedAtMs < REPORT_INTERVAL_MS;
     if (!areRequestsFailing) this.#outages.recovered(this.#shard);
   }
 

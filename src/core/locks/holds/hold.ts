@@ -471,8 +471,9 @@ export class Hold {
 
   #renewNow(): void {
     if (this.#state !== "held" || !this.#renewal.mayStart) return;
+    const sentAtMs = this.#keeper.clock.monotonicMs();
     void this.#renewal.attempt().then(() => {
-      this.#contact.renewalEnded(this.#renewal.error);
+      this.#contact.renewalEnded(this.#keeper.clock.monotonicMs() - sentAtMs, this.#renewal.error);
       // After a suspend only the wall clock shows that the lease has expired, and the alarm would come too late.
       const hasExpired = remainingMs(this.lease(), instant(this.#keeper.clock)) <= 0;
       if (hasExpired && this.#renewal.error !== undefined) this.#announceLoss("expired");
