@@ -202,3 +202,13 @@ test("a callback does not start if the enclosing lease has expired before its al
   await clock.settle();
   assert.deepEqual([inner.value.reason, inner.value.cause.reason], ["enclosing-lost", "expired"]);
 });
+
+test("a long label takes the room of the enclosing name, so that a timeout can name the holder", async () => {
+  const { clock, locks, holders } = await setUp();
+  const name = "x".repeat(512);
+  track(locks.request(name, () => locks.request("inner", { label: "語".repeat(100) }, forever)));
+  await clock.advance(10);
+  const [[outer], [inner]] = [await holders(name), await holders("inner")];
+  assert.deepEqual({ ...inner.inside }, { name: "", token: outer.token, isTruncated: true });
+  assert.equal(inner.clientId, outer.clientId);
+});

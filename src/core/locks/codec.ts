@@ -23,8 +23,6 @@ const WAIT_VALUE = /^holdfast:wait:([\w.-]+):([a-z]):(\[.*\])$/s;
 const SHORT_CLIENT_AND_VALUE_BYTES = 330;
 /** Left for the token and for the id of a wait, when the name of an enclosing lock is stored. */
 const RESERVED_BYTES = 64;
-/** Even with the longest label, the client then fits into the 1 KiB that MySQL allows. */
-const MIN_ENCLOSING_BYTES = 64;
 
 export interface PackedSchedule {
   readonly length: number | "month";
@@ -71,9 +69,9 @@ export function shortValueBytes({ clientId, host }: Client): number {
   return SHORT_CLIENT_AND_VALUE_BYTES - jsonBytes(clientId) - jsonBytes(host);
 }
 
-/** Adds the enclosing lock to `client`. Its name is truncated if timeout errors could otherwise not name the holder. */
+/** Adds the enclosing lock to `client`. Its name is truncated, even to nothing, if timeout errors could otherwise not name the holder. */
 export function withEnclosing(client: Client, { name, token }: HeldName): Client {
-  const maxBytes = Math.max(MIN_ENCLOSING_BYTES, shortValueBytes(client) - RESERVED_BYTES);
+  const maxBytes = shortValueBytes(client) - RESERVED_BYTES;
   const enclosing =
     jsonBytes(name) <= maxBytes
       ? { name, token }
