@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { after, before, describe, test } from "node:test";
+import { after, before, describe, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { eventually, within } from "../../engine-kit/expect.ts";
@@ -108,6 +108,7 @@ for (const downMs of [500, Infinity]) {
     await locks.acquire("handle");
     track(locks.request("running", () => new Promise(() => {})));
     await clock.settle();
+    store.stopPolling = mock.fn();
     link.isDown = true;
     // A read may succeed before a release does.
     store.inspect = async () => [];
@@ -118,5 +119,6 @@ for (const downMs of [500, Infinity]) {
     link.isDown = downMs > 500;
     await clock.advance(link.isDown ? 1_600 : 1_100);
     assert.deepEqual([closed.status, clock.keptAliveBy], ["resolved", 0]);
+    assert.equal(store.stopPolling.mock.callCount(), 1);
   });
 }

@@ -236,6 +236,11 @@ export interface LeaseStore {
    * @internal
    */
   guardedMs?(name: string): number | undefined;
+  /**
+   * Only releases will follow, so the store need not look for grants and evictions any longer.
+   * @internal
+   */
+  stopPolling?(): void;
   close(): Promise<void>;
   /** Optional: see `Engine.diagnose`. */
   diagnose?: (() => Promise<readonly Finding[]>) | undefined;

@@ -203,6 +203,7 @@ export class LeaseEngine implements Engine {
   withdraw(reason: ClosedError, { includesInner }: WithdrawOptions = {}): void {
     for (const request of this.#undelivered())
       if (includesInner || request.spec.isInner !== true) request.abandon(reason);
+    if (includesInner) this.#store.stopPolling?.();
   }
 
   /** @internal */

@@ -34,6 +34,8 @@ export class RecordConnection {
   readonly refusals: WeakMap<LeaseRequest, { readonly error: Error; readonly untilMs: number }> = new WeakMap();
   /** Undefined unless the store is open. */
   events: StoreEvents | undefined;
+  /** False after `LeaseStore.stopPolling`. */
+  followsRecords = true;
   readonly #pollIntervalMs: number | undefined;
   #stamps = 0;
   #repliedAtMs = -Infinity;

@@ -204,6 +204,12 @@ export class RecordStore implements LeaseStore {
     }
   }
 
+  /** @internal */
+  stopPolling(): void {
+    this.#connection.followsRecords = false;
+    for (const queue of this.#queues.values()) queue.stop();
+  }
+
   async close(): Promise<void> {
     this.#connection.events = undefined;
     for (const queue of this.#queues.values()) queue.stop();

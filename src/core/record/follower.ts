@@ -42,7 +42,7 @@ export class Follower {
 
   /** Plans the next step from the cached record. While the committer is busy, that waits until it has drained. */
   update(): void {
-    if (this.#connection.events === undefined || this.#committer.isBusy) return;
+    if (this.#connection.events === undefined || !this.#connection.followsRecords || this.#committer.isBusy) return;
     this.#cache.catchUp();
     const own = [...this.#cache.own.values()];
     const waiter = own.find(isWaiting);

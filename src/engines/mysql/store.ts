@@ -165,6 +165,11 @@ export class MysqlStore extends SqlStore implements LeaseStore {
     return this.#guarded(({ queues }) => queues.takeOver(request, token));
   }
 
+  /** @internal */
+  stopPolling(): void {
+    this.#opened?.requests.stopPolling();
+  }
+
   async close(): Promise<void> {
     this.#setup?.abort(new EngineUnavailableError("the mysql engine is closed"));
     this.sweeper.stop();

@@ -60,10 +60,6 @@ export class ActiveRequests extends SqlRequests<LeaseState> {
     this.all.delete(requestId);
   }
 
-  stopPolling(): void {
-    this.poller.stop();
-  }
-
   close(): void {
     this.all.clear();
     this.stopPolling();

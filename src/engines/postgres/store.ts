@@ -167,6 +167,11 @@ export class PostgresStore extends SqlStore implements LeaseStore {
     return this.recovery.request({ ...request, wait: false }, () => this.#send("takeOver", request, values));
   }
 
+  /** @internal */
+  stopPolling(): void {
+    this.#active.stopPolling();
+  }
+
   async close(): Promise<void> {
     this.sweeper.stop();
     this.#recentReleases.close();

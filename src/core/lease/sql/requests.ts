@@ -85,6 +85,10 @@ export abstract class SqlRequests<State> {
     return request;
   }
 
+  stopPolling(): void {
+    this.poller.stop();
+  }
+
   protected abstract begin(request: LeaseRequest): State;
   protected abstract read(poll: Poll): Promise<PollResult>;
 
