@@ -54,6 +54,8 @@ async function assertSkipped(
 ): Promise<void> {
   const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
   const holder = await locks.acquire(stage.name);
+  // A store needs a connection that is older than the waiters, and a late command makes it underestimate that age.
+  await pause(NOTICE_MS);
   const peer = await waitingPeer(stage, locks, dead);
   const live = queueLive(other);
   for (const request of live) request.catch(() => {});
