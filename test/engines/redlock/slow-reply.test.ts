@@ -12,7 +12,8 @@ function wait(delaysMs) {
   const clock = new ManualClock();
   const nodes = delaysMs.map((ms) => ({ hasVote: true, eval: () => sleep(clock, ms).then(() => ["ok", 0, 0, 2_000]) }));
   const group = { clock, alarms: new Alarms(clock), nodes, settings: { quorum: 2 }, outOfStepMs: () => 0 };
-  const queue = new LocalQueue({ group, limiter: { begin() {}, end() {} }, channel: "channel" }, "name", {});
+  const client = { clientId: "id", host: "host", pid: 1 };
+  const queue = new LocalQueue({ group, limiter: { begin() {}, end() {} }, channel: "channel" }, "name", client);
   queue.join({ sinceMs: 0, pendingTtlMs: 10_000 });
   return { clock, waiting: track(queue.waitUntilFree(undefined, 10_000)) };
 }
