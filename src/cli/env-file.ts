@@ -19,6 +19,9 @@ const NOT_UTF8 = "is not valid UTF-8. Save the file as UTF-8.";
 /** The parser takes the end of `A='C:\data\'` for an escaped quote if a later line has a quote that can close the value. */
 const FINAL_BACKSLASH = /^([^=\r\n]+=[ \t]*'[^'\r\n]*)\\(?='[ \t]*(?:#[^'\r\n]*)?$)/gm;
 
+/** How far the rest of a value is searched for, which keeps the time for a large file linear. */
+const MAX_CONTINUATION_LINES = 500;
+
 type FileOption = (typeof FILE_OPTIONS)[number];
 type Variables = NodeJS.Dict<string>;
 
@@ -28,6 +31,8 @@ interface EnvFile {
   /** The variables and statements of the text that an editor shows, which lacks the invisible characters. */
   readonly visible: Variables;
   readonly statements: Statement[];
+  /** The index of each variable's last assignment in `statements`. */
+  readonly indexes: ReadonlyMap<string | undefined, number>;
 }
 
 const withheld: NodeJS.ProcessEnv = {};
@@ -60,7 +65,7 @@ export function withheldVariables(): NodeJS.ProcessEnv {
 }
 
 function assignmentOf(file: EnvFile, name: string): Statement | undefined {
-  return file.statements.findLast((statement) => statement.name === name);
+  return file.statements[file.indexes.get(name) ?? -1];
 }
 
 /** A line of a secret can resemble an assignment, as base64 with its padding does. Only a usual name is shown. */
@@ -77,8 +82,8 @@ function valueProblem(file: EnvFile, name: string): string | undefined {
   if (value === undefined || withoutInvisible(value).trim() !== file.visible[name]?.trim())
     return "has an invisible character or invalid UTF-8 outside its value. Retype the line.";
   const assignment = assignmentOf(file, name);
-  const problem =
-    assignment && syntaxProblem(assignment, file.statements.slice(file.statements.indexOf(assignment) + 1));
+  const next = (file.indexes.get(name) ?? 0) + 1;
+  const problem = assignment && syntaxProblem(assignment, file.statements.slice(next, next + MAX_CONTINUATION_LINES));
   if (problem !== undefined) return problem;
   const isSingleQuoted = assignment?.quote === "'" && !value.startsWith("'");
   if (value.includes("${") && !isSingleQuoted) {
@@ -146,7 +151,9 @@ async function readEnvFile(option: FileOption, path: string): Promise<EnvFile> {
   const read = (source: string): Variables =>
     Object.fromEntries(Object.entries(parse(source)).map(([name, value]) => [name, value.replaceAll("\0", "\\")]));
   const shown = withoutInvisible(masked);
-  return { path, variables: read(masked), visible: read(shown), statements: statementsOf(shown, parse) };
+  const statements = statementsOf(shown, parse);
+  const indexes = new Map(statements.map(({ name }, index) => [name, index]));
+  return { path, variables: read(masked), visible: read(shown), statements, indexes };
 }
 
 function withoutInvisible(text: string): string {

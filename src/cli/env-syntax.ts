@@ -45,6 +45,8 @@ function statementOf(text: string, line: number, parse: Parse): Statement {
 
 /** Whether a `#` that was not meant as a comment ends the value. A quote inside a value exposes one, as in `'it's #1'`. */
 export function isCut({ written, quote, comment }: Statement): boolean {
+  // Templates write `KEY=# your key here`.
+  if (written === "" && /^#(?:\s|$)/.test(comment)) return false;
   const isInWord = comment !== "" && !/\s$/.test(written);
   const isClosedInComment = quote !== undefined && hasUnopenedQuote(comment, quote);
   return WELL_QUOTED.test(written) ? isInWord && isClosedInComment : isInWord || isClosedInComment;
@@ -80,8 +82,9 @@ function restOfQuoted(value: string, quote: string, later: Statement[]): Stateme
   for (const other of later) {
     if (innerQuotes === 0 && other.name !== undefined) break;
     const isSuspect = other.isStray || (innerQuotes % 2 === 1 && other.quote === undefined);
+    if (!isSuspect) continue;
     const text = other.text.replace(/(?<=["'`])\s+#[^"'`]*$/, "").trimEnd();
-    if (isSuspect && text.endsWith(quote) && hasUnopenedQuote(text, quote)) return other;
+    if (text.endsWith(quote) && hasUnopenedQuote(text, quote)) return other;
   }
   return undefined;
 }

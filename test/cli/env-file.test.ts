@@ -124,6 +124,8 @@ test("a # that a quote inside a quoted value exposes is refused, and a comment i
   }
   for (const [written, value] of [
     ['"abc"# comment', "abc"],
+    ["# your key here", ""],
+    ["#", ""],
     [`"it's#1"`, "it's#1"],
     ['`it\'s "#1"`', `it's "#1"`],
     [`'{"color":"#fff"}' # it's 100%`, '{"color":"#fff"}'],
