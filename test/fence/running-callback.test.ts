@@ -36,19 +36,53 @@ for (const [form, call] of Object.entries(FORMS)) {
           const [{ name, token }] = (await other.query({ name: cause === "an eviction" ? "a" : "outer" })).held;
           await other.evict(name, token);
           await clock.advance(10);
-          await eventually(10_000, "the rejection", () => result.status === "LOCK_LOST");
-          assert.deepEqual(database.prepare("SELECT * FROM rows").all(), []);
         }
+        await eventually(10_000, "the rejection", () => result.status === "LOCK_LOST");
+        assert.deepEqual(database.prepare("SELECT * FROM rows").all(), []);
         const successors = (form === "a set" ? ["a", "b"] : ["a"]).map((name) => track(other.acquire(name)));
         await clock.advance(2_000);
         assert(successors.every(({ status }) => status === "pending"));
-        if (end === "its callback ends") {
-          ended.resolve();
-          await eventually(10_000, "the rejection", () => result.status === "LOCK_LOST");
-        }
+        if (end === "its callback ends") ended.resolve();
         await clock.advance(end === "its callback ends" ? 10 : 1_100);
         assert(successors.every(({ status }) => status === "resolved"));
       });
     }
   }
 }
+
+/** Starts a fenced transaction on "a" whose callback runs until `end`. `wrap` can replace the adapter's `transaction`. */
+async function hang(locks, lease, wrap = (transaction) => transaction) {
+  const database = new DatabaseSync(":memory:");
+  const adapter = adapters.sqlite(database);
+  const options = { ...lease, ...adapter, fence: sqlFence("sqlite"), transaction: wrap(adapter.transaction) };
+  database.exec(options.fence.schema);
+  const [started, ended] = [Promise.withResolvers(), Promise.withResolvers<void>()];
+  const result = track(fencedTransaction(locks, "a", options, (_, lock) => (started.resolve(lock), ended.promise)));
+  return { lock: await started.promise, result, end: ended.resolve };
+}
+
+test("a transaction whose signal has aborted with graceMs rolls back when its lock ends", async () => {
+  const { clock, join } = createWorld();
+  const { lock, result } = await hang((await join()).locks, { maxHoldMs: 1_000, graceMs: 300 });
+  await clock.advance(900);
+  assert.deepEqual([lock.signal.aborted, result.status], [true, "pending"]);
+  await clock.advance(100);
+  await eventually(10_000, "the rejection", () => result.status === "LOCK_LOST");
+});
+
+test("a library that rejects without awaiting the callback leaves the name reserved, and the signal aborts", async () => {
+  const { clock, join } = createWorld();
+  const [{ locks }, { locks: other }] = [await join(), await join()];
+  // As postgres.js does when its session ends.
+  const session = Promise.withResolvers();
+  const racing = (transaction) => (body) => Promise.race([transaction(body), session.promise]);
+  const { lock, result, end } = await hang(locks, {}, racing);
+  session.reject(new Error("terminated"));
+  await eventually(10_000, "the rejection", () => result.status !== "pending");
+  const successor = track(other.acquire("a"));
+  await clock.advance(2_000);
+  assert.deepEqual([result.value.message, lock.signal.aborted, successor.status], ["terminated", true, "pending"]);
+  end();
+  await clock.advance(10);
+  assert.equal(successor.status, "resolved");
+});

@@ -1,5 +1,6 @@
 /** The database's part of a call of `fencedTransaction`: it begins, enters the fence, runs the callback and commits. */
 import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
+import type { FencedCallback } from "../../core/locks/holds/fenced-callbacks.ts";
 import type { LockSet } from "../../core/locks/recipes/lock-set.ts";
 import { whenAborted } from "../../runtime/abort.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -19,7 +20,7 @@ import { Seal } from "./seal.ts";
 
 /** Keeps a lock reserved for a callback that outlasts its rollback. A mock or a copy of a lock lacks it. */
 const RESERVE_FOR = Symbol.for("holdfast.reserveFor");
-type Reservable = HeldLock & { [RESERVE_FOR]?: (callback: Promise<unknown>, loss: AbortSignal) => void };
+type Reservable = HeldLock & { [RESERVE_FOR]?: (callback: FencedCallback) => void };
 
 export type Held = HeldLock | LockSet;
 type Options = FencedTransactionOptions<unknown>;
@@ -103,26 +104,27 @@ export class FencedCall {
     const listeners = entries.map(({ lock }) => lock.signal && whenAborted(lock.signal, () => noteAbort(lock)));
     try {
       const isGuarded = (await call.attempt.installGuard(database)) !== undefined;
-      return await (isGuarded ? this.#runGuarded(held, call, loss.signal) : this.#runSealed(held, call, loss.signal));
+      return await (isGuarded ? this.#runGuarded(held, call, loss) : this.#runSealed(held, call, loss));
     } finally {
       for (const stopListening of listeners) stopListening?.();
     }
   }
 
-  async #runGuarded(held: Held, call: BodyCall, loss: AbortSignal): Promise<unknown> {
+  async #runGuarded(held: Held, call: BodyCall, loss: AbortController): Promise<unknown> {
     try {
       return await this.#runCallback(held, call, loss);
     } catch (error) {
       if (await hasEndedUnnoticed(call)) this.mayHaveCommitted = true;
       // The callback can no longer restore the settings that it has changed, and MySQL does not roll them back.
-      call.mayHaveEndedSession = loss.aborted && call.row.dialect === "mysql" && this.#adapter.canEndSession === true;
+      call.mayHaveEndedSession =
+        loss.signal.aborted && call.row.dialect === "mysql" && this.#adapter.canEndSession === true;
       const hasSession = !call.attempt.hasEnded;
       if (call.mayHaveEndedSession && hasSession) await Promise.allSettled([call.row.run("end-session")]);
       throw error;
     }
   }
 
-  async #runSealed(held: Held, call: BodyCall, loss: AbortSignal): Promise<unknown> {
+  async #runSealed(held: Held, call: BodyCall, loss: AbortController): Promise<unknown> {
     const { canEndSession = false } = this.#adapter;
     const seal = new Seal(call.attempt, call.row, canEndSession);
     await seal.open();
@@ -131,23 +133,24 @@ export class FencedCall {
     await seal.restrictSession();
     held.assertHeld();
     // The connection must not return to the pool while the callback can still use it.
-    if (!canEndSession) whenAborted(loss, () => seal.rollBackEarly());
+    if (!canEndSession) whenAborted(loss.signal, () => seal.rollBackEarly());
     return await this.#runCallback(held, call, loss, canEndSession);
   }
 
   async #runCallback(
     held: Held,
     { attempt, row }: BodyCall,
-    loss: AbortSignal,
+    loss: AbortController,
     isInterruptible = true,
   ): Promise<unknown> {
     const locks: readonly Reservable[] = "locks" in held ? held.locks : [held];
     const reserve = (running: Promise<unknown>): void => {
-      for (const lock of locks) lock[RESERVE_FOR]?.(running, loss);
+      const callback = { running, interruption: loss, isRolledBack: (): boolean => attempt.hasEnded };
+      for (const lock of locks) lock[RESERVE_FOR]?.(callback);
     };
     const result = await attempt.run(
       (tx) => this.#callback(tx, held as never),
-      isInterruptible ? loss : undefined,
+      isInterruptible ? loss.signal : undefined,
       reserve,
     );
     held.assertHeld();

@@ -1,5 +1,6 @@
 /** The handle that the caller gets. It exposes the public part of a `Hold`. */
 import type { LockMode } from "../../contract/queue.ts";
+import type { FencedCallback } from "./fenced-callbacks.ts";
 import type { Hold } from "./hold.ts";
 import type { RenewOptions } from "../options.ts";
 
@@ -112,8 +113,8 @@ class Handle implements HeldLock {
     this.#hold.setAutoRenew(isOn);
   }
 
-  [RESERVE_FOR](callback: Promise<unknown>, interruption: AbortSignal): void {
-    this.#hold.reserveFor(callback, interruption);
+  [RESERVE_FOR](callback: FencedCallback): void {
+    this.#hold.reserveFor(callback);
   }
 
   get [LEASE_MS](): number {

@@ -14,6 +14,7 @@ import { AutoRenewal } from "./auto-renewal.ts";
 import { held, type HoldEvent, lost, released } from "../channels.ts";
 import { refresh } from "./freshness.ts";
 import { textOf } from "./hand-over.ts";
+import { type FencedCallback, FencedCallbacks } from "./fenced-callbacks.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
 import type { Lifecycle } from "./lifecycle.ts";
 import type { Contact } from "../../outage/contact.ts";
@@ -80,9 +81,7 @@ export class Hold {
   #controller: AbortController | undefined;
   #event: HoldEvent | undefined;
   #lossListeners: Set<(loss: LockLostError) => void> | undefined;
-  /** One for each running callback of `reserveFor`. */
-  #interruptions: Set<AbortSignal> | undefined;
-  #isReleaseDeferred = false;
+  #fencedCallbacks: FencedCallbacks | undefined;
 
   constructor(keeper: HoldKeeper, lifecycle: Lifecycle, grant: Grant, resolved: ResolvedRequest) {
     this.name = resolved.name;
@@ -240,23 +239,17 @@ export class Hold {
     if (this.#state === "held") this.interrupt(new LockLostError(this.name, "closing"));
   }
 
-  /**
-   * For a callback whose caller stops waiting when `interruption` aborts with the loss of one of its locks. After a loss,
-   * `release` leaves the name reserved until `callback` has settled or the lease has expired.
-   */
-  reserveFor(callback: Promise<unknown>, interruption: AbortSignal): void {
-    const interruptions = (this.#interruptions ??= new Set()).add(interruption);
-    const settled = (): void => {
-      interruptions.delete(interruption);
-      if (this.#isReleaseDeferred && interruptions.size === 0) void this.#releaseNow();
-    };
-    callback.then(settled, settled);
+  /** If its transaction ends before `callback`, `release` leaves the name reserved until that or the lease has ended. */
+  reserveFor(callback: FencedCallback): void {
+    (this.#fencedCallbacks ??= new FencedCallbacks()).add(callback);
+    this.#interruptTransactions();
   }
 
   release(): Promise<void> {
-    const loss = this.#lossOfRunningCallback();
-    if (loss === undefined) return this.#releaseNow();
-    this.#isReleaseDeferred = true;
+    const callbacks = this.released ? undefined : this.#fencedCallbacks;
+    const loss = callbacks?.outlasted(this.name, this.#loss);
+    if (callbacks === undefined || loss === undefined) return this.#releaseNow();
+    callbacks.onIdle = () => void this.#releaseNow();
     this.abandon(loss);
     return Promise.resolve();
   }
@@ -340,6 +333,7 @@ export class Hold {
       this.#alarm?.cancel();
       this.#lifecycle.remove(this);
     }
+    this.#interruptTransactions();
     return true;
   }
 
@@ -360,6 +354,12 @@ export class Hold {
       this.#controller?.abort(loss);
       for (const listener of this.#lossListeners ?? []) listener(loss);
     });
+    this.#interruptTransactions();
+  }
+
+  /** The signal cannot tell them of the end, because it aborts earlier with `graceMs` or in a shutdown. */
+  #interruptTransactions(): void {
+    if (this.#loss !== undefined && !this.#isUsable()) this.#fencedCallbacks?.interrupt(this.#loss);
   }
 
   /** To `lost`. */
@@ -371,15 +371,6 @@ export class Hold {
     const release = this.#release ?? this.#leave(this.#releaseGrant());
     this.#transfer?.endWork();
     return release;
-  }
-
-  /** The loss that a callback of `reserveFor` has outlasted, if any. */
-  #lossOfRunningCallback(): LockLostError | undefined {
-    if (this.#interruptions === undefined || this.#interruptions.size === 0 || this.released) return undefined;
-    if (this.#loss !== undefined) return this.#loss;
-    const cause: unknown = [...this.#interruptions].find(({ aborted }) => aborted)?.reason;
-    if (cause === undefined) return undefined;
-    return new LockLostError(this.name, "enclosing-lost", { cause }, "another lock of its transaction was lost");
   }
 
   /** To `released`. */
