@@ -6,7 +6,9 @@ import { warnOnce } from "./warning.ts";
 export class ClientClosedError extends EngineUnavailableError {
   /** `client` names its type, as in "ioredis client". */
   constructor(client: string) {
-    super(`the application's ${client} is closed. Close it only after locks.close() has resolved.`);
+    super(
+      `the application's ${client} is closed. Close it only after locks.close() has resolved and its callbacks have ended.`,
+    );
   }
 }
 

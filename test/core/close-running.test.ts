@@ -122,3 +122,19 @@ for (const downMs of [500, Infinity]) {
     assert.equal(store.stopPolling.mock.callCount(), 1);
   });
 }
+
+test("in an outage after close, the release of one callback does not keep the process alive for another", async () => {
+  const { clock, join: joinWorld } = createWorld();
+  const { locks, link } = await joinWorld();
+  const ended = Promise.withResolvers<void>();
+  track(locks.request("hung", () => new Promise(() => {})));
+  track(locks.request("late", () => ended.promise));
+  await clock.settle();
+  await locks.close({ finishMs: 0 });
+  link.isDown = true;
+  ended.resolve();
+  await clock.advance(1_000);
+  assert.equal(clock.keptAliveBy, 1);
+  await clock.advance(1_100);
+  assert.equal(clock.keptAliveBy, 0);
+});

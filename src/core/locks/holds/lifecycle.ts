@@ -41,7 +41,7 @@ export class Lifecycle {
   #drained: PromiseWithResolvers<void> | undefined;
   #closed: Promise<void> | undefined;
   /** Set while the engine stays connected for callbacks that have outlasted `close`. */
-  #onLastHoldEnded: (() => void) | undefined;
+  #onHoldEnded: (() => void) | undefined;
   #hasDrained = false;
   #isGraceful = false;
   /** The work that can outlive its lock. Without `finishMs`, only a transfer is awaited. */
@@ -118,7 +118,7 @@ export class Lifecycle {
     this.#keeper.holds.delete(hold);
     for (const drain of this.#drains) drain.remove(hold);
     this.#endDrainsIfIdle();
-    if (this.#keeper.holds.size === 0) this.#onLastHoldEnded?.();
+    this.#onHoldEnded?.();
   }
 
   /** Makes a drain wait for work that can outlive its lock. The returned function ends that, and is idempotent. */
@@ -241,7 +241,11 @@ export class Lifecycle {
     const [remaining] = holds;
     if (remaining === undefined) return await disconnect();
     let disconnected: Promise<void> | undefined;
-    this.#onLastHoldEnded = () => void (disconnected ??= disconnect().catch(() => {}));
+    this.#onHoldEnded = () => {
+      if (holds.size === 0) disconnected ??= disconnect().catch(() => {});
+      // In an outage, its release would keep the process alive for as long as another hold remains.
+      else alarms.set(this.#keeper.clock.monotonicMs() + RELEASES_MS, () => this.#keeper.letExit());
+    };
     const flushed = engine.flush(remaining.name).catch(() => {});
     await this.#awaitAtMost(
       RELEASES_MS,
