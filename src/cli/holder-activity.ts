@@ -21,7 +21,7 @@ export async function activityOf(locks: LockManager, holders: readonly LockInfo[
   const nested = Map.groupBy([...held, ...pending], ({ inside }) => inside?.token);
   const waiting = pending.filter(({ holding }) => holding !== undefined);
   const describe = (holder: LockInfo): Activity => {
-    const inner = requestsInside(holder, nested);
+    const inner = requestsInside(holder, nested, held);
     // A set of locks waits while it holds some of its names, although it is not nested.
     const blocked = waiting.filter(({ holding }) =>
       holding?.some(({ name, token }) => name === holder.name && token === holder.token),
@@ -36,13 +36,24 @@ export async function activityOf(locks: LockManager, holders: readonly LockInfo[
 }
 
 /** `nested` has the requests by the token of their enclosing lock. */
-function requestsInside(holder: LockInfo, nested: ReadonlyMap<bigint | null | undefined, LockInfo[]>): LockInfo[] {
+function requestsInside(
+  holder: LockInfo,
+  nested: ReadonlyMap<bigint | null | undefined, LockInfo[]>,
+  held: readonly LockInfo[],
+): LockInfo[] {
   // The iteration also visits what is added to the set.
   const found = new Set([holder]);
   for (const outer of found) {
-    for (const request of nested.get(outer.token) ?? []) if (isDirectlyInside(request, outer)) found.add(request);
+    for (const request of nested.get(outer.token) ?? [])
+      if (isDirectlyInside(request, outer) && !isAmbiguous(request, held)) found.add(request);
   }
   return [...found].slice(1);
+}
+
+/** A truncated name can fit several locks that have the same token. */
+function isAmbiguous(request: LockInfo, held: readonly LockInfo[]): boolean {
+  if (request.inside?.isTruncated !== true) return false;
+  return held.filter((each) => each.token === request.inside?.token && isDirectlyInside(request, each)).length > 1;
 }
 
 /** On some engines, different names have equal tokens. */
