@@ -214,7 +214,9 @@ export class Locker {
   ): Promise<number | Error> {
     const { keys, value } = claim;
     try {
-      if (!claim.timed?.held.isHeld()) {
+      // A new request reports the loss of an enclosing lock.
+      const hasLostEnclosing = claim.call?.requires?.some(({ loss }) => loss !== undefined);
+      if (hasLostEnclosing || !claim.timed?.held.isHeld()) {
         void claim.timed?.release();
         claim.timed = await this.#hold(claim, duration, window);
       }

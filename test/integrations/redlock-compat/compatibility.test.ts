@@ -279,3 +279,21 @@ test("an evicted using that never ends lets its legacy key expire", async (t) =>
   await aborted(signal);
   await eventually(15_000, "the key to expire", async () => (await clients[0].exists("sync")) === 0);
 });
+
+test("a using that waits for a legacy key rejects when the enclosing one is lost", async (t) => {
+  const { servers, clients } = await onRedis(t, 1, { backdated: true });
+  const locks = await connect(servers[0].url);
+  t.after(() => locks.close());
+  const redlock = new Redlock(clients);
+  await clients[0].set("inner", "legacy", "PX", 600_000);
+  let inner;
+  const outer = redlock.using(["outer"], LONG, async (signal) => {
+    inner = redlock.using(["inner"], LONG, { retryCount: 50 }, async () => {});
+    await eventually(LONG, "its turn", async () => (await locks.query()).held.length === 2);
+    const { name } = (await locks.query()).held.find(({ inside }) => inside === undefined);
+    await locks.evict(name, signal.tokens.get("outer"));
+    await inner;
+  });
+  await rejection(outer);
+  await assert.rejects(inner, { reason: "enclosing-lost" });
+});
