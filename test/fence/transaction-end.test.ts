@@ -14,7 +14,7 @@ async function setUp(t) {
   const database = new DatabaseSync(":memory:");
   const options = { fence: sqlFence("sqlite"), ...adapters.sqlite(database) };
   database.exec(`${options.fence.schema}; CREATE TABLE note (n INTEGER PRIMARY KEY)`);
-  const fenced = (work, changes?) => fencedTransaction(locks, "note", { ...options, ...changes }, work);
+  const fenced = (work, changes?, name = "note") => fencedTransaction(locks, name, { ...options, ...changes }, work);
   const count = () => database.prepare("SELECT n FROM note").all().length;
   return { database, fenced, "the adapter": options.transaction, fencedTransaction: fenced, count };
 }
@@ -172,7 +172,8 @@ test("a callback that its transaction has abandoned does not restart a cached st
     prepared.resolve(statement);
     await resumed.promise;
   }
-  await assert.rejects(fenced(abandoned, { transaction }), { code: "CONFIG" });
+  // Its name stays reserved while it runs.
+  await assert.rejects(fenced(abandoned, { transaction }, "other"), { code: "CONFIG" });
   await fenced(async () => {
     for (const _ of (await prepared.promise).iterate()) {
       resumed.resolve();
