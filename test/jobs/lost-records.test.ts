@@ -216,6 +216,55 @@ test("a replica that starts just after such a restart waits until the others hav
   }
 });
 
+test("a replica that acquires the job's lock before the history is restored finds the restored claim", async () => {
+  // The new replica's start acquires the lock first, or its run of the next tick, or that of a later one.
+  for (const [freeAt, missed, periods] of [
+    ["04T03:02", [], ["03:00 succeeded"]],
+    ["04T03:06", [], ["03:05 succeeded", "03:00 succeeded"]],
+    ["04T03:11", ["03:05"], ["03:10 succeeded", "03:05 missed", "03:00 succeeded"]],
+  ]) {
+    for (const snapshotAt of ["04T02:59", "04T03:00:01"]) {
+      const { world, operator, errors, start, until, history } = await createService();
+      const cron = "*/5 3 * * *";
+      // It restores the claim only after the new replica's first read.
+      const witness = await start({ cron, host: SLOW }, () => sleep(world.clock, 2_000));
+      await until(snapshotAt);
+      const restart = await world.snapshot();
+      await until("04T03:01");
+      // Like the recovery pause, this lock lets the witness restore the claim but not the history.
+      const lock = await operator.acquire("job");
+      await world.finish(restart());
+      await start({ cron });
+      await witness.close();
+      await until(freeAt);
+      await lock.release();
+      await world.advance(MINUTE);
+      const reported = errors.map(({ first, message }) => first?.slice(11, 16) ?? message);
+      const listed = (await history()).map((run) => run.slice(11).replace(":00Z", ""));
+      assert.deepEqual([reported, listed], [missed, periods], JSON.stringify({ freeAt, snapshotAt }));
+    }
+  }
+});
+
+test("a start that the job's lock has delayed after a loss waits only once before it reports a tick", async () => {
+  const { world, operator, errors, start, until } = await createService();
+  await (await start()).close();
+  const restart = await world.snapshot();
+  await until("04T03:01");
+  const lock = await operator.acquire("job");
+  await world.finish(restart());
+  await start();
+  await lock.release();
+  await world.advance(9_999);
+  assert.deepEqual(errors, []);
+  // One poll finds the lock free, and the wait lasts two more.
+  await world.advance(5_001);
+  assert.deepEqual(
+    errors.map(({ code }) => code),
+    ["MISSED_TICK"],
+  );
+});
+
 test("a claim is restored after a restart from a snapshot that has the trigger log", async () => {
   const { world, operator, runs, start, until } = await createService();
   await until("04T02:59");

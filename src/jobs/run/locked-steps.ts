@@ -8,11 +8,12 @@ import { ConfigError, type LockLostError } from "../../runtime/errors.ts";
 import type { JobPeriod } from "../calendar/period.ts";
 import * as warnings from "../checks/job-warnings.ts";
 import { checkHostZone } from "../checks/recorded-zone.ts";
+import { withRestoredClaim } from "../checks/restored-claim.ts";
 import type { JobDone, JobPaused, JobResult, JobRunning } from "../job.ts";
 import { markersOf } from "../records/hold-markers.ts";
 import { errorOf } from "../records/job-error.ts";
 import { exitCodeOf } from "../records/job-history.ts";
-import { JobRecords, mayHaveExpired } from "../records/job-records.ts";
+import { JobRecords, type JobState, mayHaveExpired } from "../records/job-records.ts";
 import { checkSchedule, completedState, isManual, type JobAttempt, reportLostWork } from "./job-attempt.ts";
 import { attributed, type Selection } from "./period-status.ts";
 import { scheduleToRecord } from "./recorded-schedule.ts";
@@ -112,20 +113,28 @@ async function prepare<T>(run: LockedRun, limits: StepLimits, attempt: JobAttemp
     if (!backfill) throw tooOld(occurrence.period);
     warn(warnings.uncheckedBackfill(name, occurrence));
   }
-  const history = state.history?.value;
-  if (scheduler !== undefined && !(await retryStep(limits, () => scheduler.mayRun(history)))) {
+  if (scheduler !== undefined && !(await retryStep(limits, () => scheduler.mayRun(state.history?.value)))) {
     const holder = { client: run.client, sinceMs: run.requestedAtMs };
     return { status: "running", ...attributed(occurrence, holder), skipped: false };
   }
+  const restored = await retryStep(limits, () => restoredState(run, state));
+  const history = restored.history?.value;
   const missed = history === undefined ? [] : await retryStep(limits, () => reportLostWork(run, attempt, history));
-  if (!backfill) warn(await checkSchedule(run, attempt, state, false));
+  if (!backfill) warn(await checkSchedule(run, attempt, restored, false));
   warn(warnings.excessiveDelay(name, occurrence));
   warn(warnings.aheadOfTime(name, occurrence, clock.wallMs()));
   const recorded = await scheduleToRecord(occurrence, scheduler, history);
-  const recorder = new RunRecorder(run, state, attempt, missed, recorded);
+  const recorder = new RunRecorder(run, restored, attempt, missed, recorded);
   await recorder.recordStart(limits);
   await recorder.claims.includeTrigger(limits);
   return recorder;
+}
+
+async function restoredState({ requests, records, occurrence }: LockedRun, state: JobState): Promise<JobState> {
+  if (state.history === null) return state;
+  const untilMs = Math.min(occurrence.period.startMs ?? Infinity, requests.clock.wallMs());
+  const value = await withRestoredClaim(requests, records, state.history.value, untilMs);
+  return { ...state, history: { ...state.history, value } };
 }
 
 async function claimFirst<T>({ state }: JobCall<T>, run: LockedRun, recorder: RunRecorder): Promise<void> {

@@ -23,6 +23,7 @@ import {
   withMissedTicks,
 } from "../checks/lost-work.ts";
 import { checkHostZone, ZoneConflictError } from "../checks/recorded-zone.ts";
+import { predatesLoss, withRestoredClaim } from "../checks/restored-claim.ts";
 import { describeSchedule, occurrenceAt, type Schedule } from "../calendar/schedule.ts";
 import { inTurn } from "./lanes.ts";
 import { maxPollMsOf, type Next, poll } from "./polling.ts";
@@ -91,7 +92,7 @@ export class JobStart {
     if (plan.isPremature) return "poll";
     if (plan.update === undefined && !plan.isInDoubt) return this.#carryOut(plan);
     if ((await requests.reads.holders(storedName)).length === 0) {
-      if (plan.reason !== undefined && this.#wasDelayed) {
+      if (plan.reason !== undefined && this.#wasDelayed && !plan.isInDoubt) {
         this.#wasDelayed = false;
         return { pauseMs: 2 * maxPollMsOf(this.#tick) };
       }
@@ -103,6 +104,8 @@ export class JobStart {
         if (!current.isInDoubt) return await this.#carryOut(current);
         // The wait starts only now, because the other replicas cannot restore anything during the recovery pause.
         this.#hasAwaitedRestoration = true;
+        // The same wait lets a delayed replica run the tick.
+        this.#wasDelayed = false;
         return { pauseMs: 2 * maxPollMsOf(this.#tick) };
       });
     }
@@ -144,38 +147,32 @@ export class JobStart {
       latest: null,
       lastSuccessMs: null,
     };
-    const owed = await findMissedTicks(records, stored, this.#job.watchedFromMs);
-    const decision = await this.#decide(stored, owed, nowMs);
+    const known = await withRestoredClaim(requests, records, stored, this.#job.watchedFromMs);
+    const owed = await findMissedTicks(records, known, this.#job.watchedFromMs);
+    const decision = await this.#decide(known, owed, nowMs);
     const { catchesUp } = decision;
     const last = owed.at(-1)?.last;
     const isPremature = !catchesUp && last !== undefined && nowMs - last.startMs < maxPollMsOf(last);
-    const deadRun = findDeadRun(name, stored);
-    const isInDoubt = (owed.length > 0 || deadRun !== undefined) && (await this.#mayBeOutdated(stored));
+    const deadRun = findDeadRun(name, known);
+    const hasLostWork = owed.length > 0 || deadRun !== undefined;
+    const isInDoubt = hasLostWork && !this.#hasAwaitedRestoration && (await predatesLoss(requests, known));
 
     const firstMs =
-      catchesUp && stored.latest?.startMs !== this.#tick.startMs ? this.#tick.startMs : Math.floor(nowMs) + 1;
-    const isSame = describeSchedule(stored.schedule) === describeSchedule(schedule);
-    const listed = withMissedTicks(stored, decision.missed, requests.client);
+      catchesUp && known.latest?.startMs !== this.#tick.startMs ? this.#tick.startMs : Math.floor(nowMs) + 1;
+    const isSame = describeSchedule(known.schedule) === describeSchedule(schedule);
+    const listed = withMissedTicks(known, decision.missed, requests.client);
     const history: JobHistory = {
       ...scheduledBy(listed, requests.engine.traits),
       schedule,
-      scheduledMs: isSame ? (stored.scheduledMs ?? stored.latest?.startMs ?? firstMs) : firstMs,
-      ...(listed !== stored && { reportedMs: Math.min(Number(listed.reportedMs), firstMs) }),
-      ...(deadRun && stored.run && { run: { ...stored.run, wasReported: true } }),
+      scheduledMs: isSame ? (known.scheduledMs ?? known.latest?.startMs ?? firstMs) : firstMs,
+      ...(listed !== known && { reportedMs: Math.min(Number(listed.reportedMs), firstMs) }),
+      ...(deadRun && known.run && { run: { ...known.run, wasReported: true } }),
     };
     this.#job.memory.isRecordedAsPolling ||= history.ignoresTriggers === undefined;
     const isCurrent = JSON.stringify(history) === JSON.stringify(stored);
     const update = isCurrent ? undefined : { version: (state.history?.version ?? 0) + 1, history };
-    const changeWarning = isSame ? undefined : await movedTick(name, stored.schedule, schedule, nowMs);
+    const changeWarning = isSame ? undefined : await movedTick(name, known.schedule, schedule, nowMs);
     return { ...decision, isPremature, isInDoubt, deadRun, changeWarning, update };
-  }
-
-  /** A restart from a snapshot brings back a history that lacks the latest runs. */
-  async #mayBeOutdated({ run, scheduledMs = 0 }: JobHistory): Promise<boolean> {
-    if (this.#hasAwaitedRestoration) return false;
-    const { requests, storedName } = this.#job;
-    const sinceLossMs = await requests.engine.sinceLossMs(storedName);
-    return sinceLossMs < requests.clock.wallMs() - Math.max(run?.startMs ?? 0, scheduledMs);
   }
 
   async #decide(history: JobHistory, missed: readonly MissedTicks[], nowMs: number): Promise<Decision> {
