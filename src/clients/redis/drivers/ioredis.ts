@@ -156,7 +156,9 @@ function applicationClientOf(client: IoredisClient & Details, prefix: string): A
       ["ready", "end"].includes(client.status) ? undefined : (pendingSelect(client) ?? recordedDatabase(client)),
     isClosed: () => client.status === "end",
     isSubscriber: () => Boolean(client.condition?.subscriber),
-    send: (command) => client.call(...command),
+    // With auto-pipelining, `call` of ioredis 5.0 drops the command's name.
+    send: ([name, ...args]) =>
+      Reflect.apply<unknown, string[], Promise<unknown>>(Reflect.get(client, name), client, args),
   };
 }
 
