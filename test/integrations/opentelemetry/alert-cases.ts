@@ -36,7 +36,7 @@ export function alertCases(engine) {
       await locks.oncePer("daily", "1d", () => {});
       await locks.oncePer("keyed", { period: "1d", runKey: String(minute) }, () => {});
       if (locks.traits.handOver)
-        await (await locks.takeOver(await (await locks.acquire("moved")).handOver())).release();
+        await (await locks.takeOver(await (await locks.acquire("moved")).handOver({ ttlMs: 30_000 }))).release();
     });
     await locks.close();
     assert.equal(await standby, "CLOSED");
