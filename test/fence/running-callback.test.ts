@@ -86,3 +86,17 @@ test("a library that rejects without awaiting the callback leaves the name reser
   await clock.advance(10);
   assert.equal(successor.status, "resolved");
 });
+
+test("close waits for a callback that still has to pass on the text of a transfer", async () => {
+  const { clock, join } = createWorld();
+  const { locks } = await join();
+  const { lock, result, end } = await hang(locks, {});
+  await Promise.all([lock.handOver(), clock.advance(10)]);
+  await eventually(10_000, "the rejection", () => result.status !== "pending");
+  const closed = track(locks.close({ finishMs: 3_000 }));
+  await clock.advance(1_000);
+  assert.equal(closed.status, "pending");
+  end();
+  await clock.advance(10);
+  assert.equal(closed.status, "resolved");
+});

@@ -246,12 +246,12 @@ export class Hold {
   }
 
   release(): Promise<void> {
-    const callbacks = this.released ? undefined : this.#fencedCallbacks;
+    const callbacks = this.#fencedCallbacks;
     const loss = callbacks?.outlasted(this.name, this.#loss);
     if (callbacks === undefined || loss === undefined) return this.#releaseNow();
     callbacks.onIdle = () => void this.#releaseNow();
     this.abandon(loss);
-    return Promise.resolve();
+    return this.#release ?? Promise.resolve();
   }
 
   /** Returns until when the caller may wait for the release, and for the writes before it. Monotonic. */
