@@ -64,6 +64,14 @@ export class SimulatedIoredis extends EventEmitter {
     return this.#submit((connection) => connection.send(words));
   }
 
+  client(...args) {
+    return this.call("client", ...args);
+  }
+
+  set(...args) {
+    return this.call("set", ...args);
+  }
+
   eval(...args) {
     return this.call("eval", ...args);
   }
