@@ -34,7 +34,9 @@ const TRAITS = {
 type Trait = keyof typeof TRAITS;
 const MASTER_TRAITS: Trait[] = ["no AOF", "everysec", "allkeys", "volatile", "snapshots"];
 const HARMFUL: Trait[] = ["no AOF", "everysec", "allkeys", "volatile", "clock ahead", "disconnected", "has a replica"];
-const LONGER_THAN_A_LEASE_MS = 40_000;
+/** The doctor requires this lease for Sentinel's default `down-after-milliseconds`, for which a promotion can wait. */
+const SENTINEL_LEASE_MS = 100_000;
+const LONGER_THAN_A_LEASE_MS = SENTINEL_LEASE_MS + 10_000;
 
 interface Plan {
   readonly topology: "plain" | "sentinel" | "cluster";
@@ -93,6 +95,7 @@ async function setUp(t, plan: Plan): Promise<Scene> {
   const restart = await preparePowerFailure(survivor);
   return {
     mayBecomeUnavailable: true,
+    ttlMs: sentinel === undefined ? undefined : SENTINEL_LEASE_MS,
     url: await withTransientLogin(
       servers.filter((each) => !having("other login").includes(each)),
       url,
