@@ -126,7 +126,9 @@ export class CallOrder {
 
   #sendSoon(batch: CallBatch): void {
     const send = (): void => this.#send(batch);
-    if (this.#isBusy) void yieldToEventLoop().then(send);
+    // Holders end in separate timers and I/O events, so only the end of the turn finds their releases together.
+    const gathersReleases = batch.kind === "release" && this.#names.size > 1 && !this.#runner.isSharded;
+    if (this.#isBusy || gathersReleases) void yieldToEventLoop().then(send);
     else nextTick(send);
   }
 

@@ -1,6 +1,6 @@
 /** Replication, batching and the order of calls, on a scripted client. Only long tests have real replicas and shards. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { RedisReplyError } from "../../../src/clients/redis/index.ts";
 import { CallOrder } from "../../../src/engines/redis/call-order.ts";
 import { ScriptRunner, UNCONFIRMED } from "../../../src/engines/redis/script-runner.ts";
@@ -58,6 +58,22 @@ test("names share a command unless they may be on different shards", async () =>
   ] as const) {
     const { calls, request } = stage(topology);
     for (const name of "abc") request(name);
+    assert.deepEqual(keysOf(await calls.expect(...expected.map(() => "run"))), expected);
+  }
+});
+
+test("the releases of separate callbacks in one turn share a command, unless they may be on different shards", async () => {
+  for (const [topology, sentEarly, expected] of [
+    [{}, 1, ["a", "bc"]],
+    [{ cluster: true }, 3, ["a", "b", "c"]],
+  ] as const) {
+    const { calls, order, runner } = stage(topology);
+    const run = mock.method(runner, "run");
+    for (const name of "abc") {
+      void order.release(name, item(name));
+      await new Promise((resolve) => process.nextTick(resolve));
+    }
+    assert.equal(run.mock.callCount(), sentEarly);
     assert.deepEqual(keysOf(await calls.expect(...expected.map(() => "run"))), expected);
   }
 });
