@@ -9,7 +9,7 @@ const CHECK_MS = 50;
 const SHORT_LEASE = { ttlMs: 10_000 };
 
 /** Resolves to the times for which the lock was free between the holders, after each has had its first handoff. */
-async function handoffDelays({ clock, client, marker }, count, holdMs) {
+async function handoffDelays({ clock, client, marker }, count, holdMs, turns) {
   const clients = await Promise.all(Array.from({ length: count }, () => client(SHORT_LEASE)));
   marker.latencyMs = CHECK_MS;
   const delays = [];
@@ -21,21 +21,23 @@ async function handoffDelays({ clock, client, marker }, count, holdMs) {
   };
   for (const { locks } of clients) {
     void (async () => {
-      for (let turn = 0; turn < 3; turn++) await locks.request("a", hold);
+      for (let turn = 0; turn < turns; turn++) await locks.request("a", hold);
     })();
   }
-  await clock.advance(3 * count * (holdMs + CHECK_MS));
-  assert.equal(delays.length, 3 * count);
+  await clock.advance(turns * count * (holdMs + CHECK_MS));
+  assert.equal(delays.length, turns * count);
   return delays.slice(count + 1);
 }
 
-for (const [count, holdMs] of [
+for (const [count, holdMs, turns = 3] of [
+  [3, 50, 40],
+  [4, 40, 60],
   [4, 700],
   [5, 1_500],
   [12, 1_300],
 ]) {
   test(`no check delays a handoff after a wait of ${(count - 1) * holdMs} ms`, async (t) => {
-    assert.deepEqual(new Set(await handoffDelays(createServer(t), count, holdMs)), new Set([0]));
+    assert.deepEqual(new Set(await handoffDelays(createServer(t), count, holdMs, turns)), new Set([0]));
   });
 }
 

@@ -62,13 +62,13 @@ export class GateUpkeep {
   #expectHandoff(spec: RequestSpec): void {
     const gate = this.#gateOf(spec);
     if (gate === undefined) return;
-    this.#waiters.set(spec, this.#clock.monotonicMs() + MOVING_MS);
-    if (this.#alarm === undefined) this.#schedule(gate.nextCheckAtMs);
+    const nowMs = this.#clock.monotonicMs();
+    this.#waiters.set(spec, nowMs + MOVING_MS);
+    if (this.#alarm === undefined) this.#schedule(Math.max(gate.nextCheckAtMs, nowMs));
   }
 
   #schedule(atMs: number): void {
-    if (atMs === Infinity) return;
-    this.#alarm = this.#alarms.set(Math.max(atMs, this.#clock.monotonicMs() + MIN_INTERVAL_MS), () => this.#check());
+    if (atMs !== Infinity) this.#alarm = this.#alarms.set(atMs, () => this.#check());
   }
 
   #check(): void {
@@ -80,6 +80,7 @@ export class GateUpkeep {
       else this.#waiters.delete(spec);
     }
     for (const gate of gates) gate?.prefetch();
-    this.#schedule(Math.min(...[...gates].map((gate) => gate?.nextCheckAtMs ?? Infinity)));
+    const dueAtMs = Math.min(...[...gates].map((gate) => gate?.nextCheckAtMs ?? Infinity));
+    this.#schedule(Math.max(dueAtMs, nowMs + MIN_INTERVAL_MS));
   }
 }
