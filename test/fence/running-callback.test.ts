@@ -93,8 +93,8 @@ test("close waits for a callback that still has to pass on the text of a transfe
   const { lock, result, end } = await hang(locks, {});
   await Promise.all([lock.handOver(), clock.advance(10)]);
   await eventually(10_000, "the rejection", () => result.status !== "pending");
-  const closed = track(locks.close({ finishMs: 3_000 }));
-  await clock.advance(1_000);
+  const closed = track(locks.close({ finishMs: 60_000 }));
+  await clock.advance(20_000);
   assert.equal(closed.status, "pending");
   end();
   await clock.advance(10);

@@ -24,6 +24,11 @@ export class FencedCallbacks {
     callback.running.then(settled, settled);
   }
 
+  /** Resolves when the callbacks that are running now have ended. */
+  ended(): Promise<unknown> {
+    return Promise.allSettled([...this.#running].map(({ running }) => running));
+  }
+
   /** Rolls their transactions back. */
   interrupt(loss: LockLostError): void {
     for (const { interruption } of this.#running) detached(() => interruption.abort(loss));

@@ -318,6 +318,8 @@ export class Hold {
       },
     );
     this.#transfer = { succeeded, endWork };
+    // The transfer ends their transactions, so nothing else makes a shutdown wait for these callbacks.
+    if (this.#fencedCallbacks !== undefined) void this.#fencedCallbacks.ended().then(this.#lifecycle.beginWork());
     // Synchronous, so that this holder stops before a successor can start.
     this.#announceLoss("handed-over");
     void this.#leave(transfer.catch(() => {}));
