@@ -101,6 +101,15 @@ describe("each driver", { concurrency: 3 }, () => {
       await assertRefused(client, "cannot determine");
     });
 
+    test(`${name}: without CLIENT INFO, a subclass may override set`, async (t) => {
+      class Cache extends Client {
+        set(key, value, seconds) {
+          return super.set(key, JSON.stringify(value), "EX", seconds);
+        }
+      }
+      await assertLocksIn(t, closedWith(t, new Cache(urlOf("plain", 2), { enableAutoPipelining: true })), 2);
+    });
+
     test(`${name}: a blocked client is refused`, (t) => assertBlocked(closedWith(t, new Client(urlOf("admin", 0)))));
 
     test(`${name}: a subscriber in RESP2 is refused`, async (t) => {

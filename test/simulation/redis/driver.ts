@@ -64,12 +64,13 @@ export class SimulatedIoredis extends EventEmitter {
     return this.#submit((connection) => connection.send(words));
   }
 
-  client(...args) {
-    return this.call("client", ...args);
-  }
-
-  set(...args) {
-    return this.call("set", ...args);
+  pipeline(commands) {
+    const send = (words) =>
+      this.call(...words).then(
+        (reply) => [null, reply],
+        (error) => [error],
+      );
+    return { exec: () => Promise.all(commands.map(send)) };
   }
 
   eval(...args) {

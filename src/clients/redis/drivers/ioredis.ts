@@ -65,6 +65,10 @@ type Details = {
   readonly offlineQueue?: CommandQueue;
 };
 
+interface Pipelining {
+  pipeline(commands: [Command]): { exec(): Promise<[[error: Error | null, reply: unknown]]> };
+}
+
 interface CommandQueue {
   readonly length: number;
   toArray(): readonly { readonly command: { readonly name: string; readonly args: readonly unknown[] } }[];
@@ -156,9 +160,12 @@ function applicationClientOf(client: IoredisClient & Details, prefix: string): A
       ["ready", "end"].includes(client.status) ? undefined : (pendingSelect(client) ?? recordedDatabase(client)),
     isClosed: () => client.status === "end",
     isSubscriber: () => Boolean(client.condition?.subscriber),
-    // With auto-pipelining, `call` of ioredis 5.0 drops the command's name.
-    send: ([name, ...args]) =>
-      Reflect.apply<unknown, string[], Promise<unknown>>(Reflect.get(client, name), client, args),
+    // A subclass may override `set`, and with auto-pipelining, `call` of ioredis 5.0 drops the command's name.
+    send: async (command) => {
+      const [[error, reply]] = await (client as IoredisClient & Pipelining).pipeline([command]).exec();
+      if (error !== null) throw error;
+      return reply;
+    },
   };
 }
 
