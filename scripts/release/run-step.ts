@@ -93,7 +93,7 @@ async function execute(step: Step, log: string, results: string, signal: AbortSi
   const hasSummary = findings.some(({ kind }) => kind === "summary");
   const explainsCode = ({ kind }: Finding): boolean =>
     kind === "note" ? step.failsOnNotes === true : kind !== "summary";
-  if (hasSummary && (code === 0 || findings.some(explainsCode))) return findings;
+  if (hasSummary && killedBy === null && (code === 0 || findings.some(explainsCode))) return findings;
   // The program may have crashed because of a violation that it did not record.
   return [...findings, { kind: "failed", text: `${step.name} ended with ${code ?? killedBy} and no complete result` }];
 }
@@ -107,10 +107,23 @@ function start(step: Step, log: string, results: string): ChildProcess {
   // A process group of its own, so that stopping the step also stops the tests and servers that it has started.
   const child = spawn(process.execPath, args, { stdio: ["ignore", output, output], env, detached: true });
   closeSync(output);
-  const terminate = (): void => signalGroup(child, "SIGTERM");
+  const watchdog = startWatchdog(child);
+  const terminate = (): void => {
+    watchdog.kill();
+    signalGroup(child, "SIGTERM");
+  };
   process.once("exit", terminate);
-  child.once("exit", () => process.off("exit", terminate));
+  child.once("exit", () => {
+    process.off("exit", terminate);
+    watchdog.kill();
+  });
   return child;
+}
+
+/** If the check is killed, its pipe closes. The step would otherwise run beside the resumed check, and either could fail. */
+function startWatchdog({ pid }: ChildProcess): ChildProcess {
+  const script = 'read _; kill -s KILL -- "-$0"';
+  return spawn("sh", ["-c", script, String(pid)], { stdio: ["pipe", "ignore", "ignore"], detached: true });
 }
 
 async function stop(child: ChildProcess, exit: Promise<unknown>): Promise<void> {

@@ -126,7 +126,7 @@ export function stepNames(commit: string): string[] {
 
 /** One half of `npm run check`. */
 function gate(shard: 1 | 2): Step {
-  const repeatFiles = { args: ["scripts/test.ts", "--jobs=1"], env: { HOLDFAST_BUILT: "1" } };
+  const repeatFiles = { args: ["scripts/test.ts", "--jobs=1"] };
   return { name: `gate ${shard}`, args: ["scripts/check.ts", `--shard=${shard}/2`], minutes: 7, repeatFiles };
 }
 

@@ -6,7 +6,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node
 import { createServer } from "node:net";
 import { basename, join } from "node:path";
 import { test } from "node:test";
-import { eventually } from "../../engine-kit/expect.ts";
+import { eventually, within } from "../../engine-kit/expect.ts";
 import { describeReport, finalRefusals, readAttempts, refusals, saveReport } from "../../scripts/release/report.ts";
 import { expectedMinutes, runCheck } from "../../scripts/release/run-check.ts";
 import { releaseStages, stepNames } from "../../scripts/release/steps.ts";
@@ -150,6 +150,13 @@ test("an interruption also stops the processes that a step has started", { timeo
   assert.deepEqual((await checked).refused, notPassed("a"));
 });
 
+test("a step that is killed after its summary has failed, whatever it has recorded", async () => {
+  requireFacility("posix");
+  const source = `record("inconclusive", "x", "a.test.ts"); record("summary"); process.kill(process.pid, "SIGKILL")`;
+  const { refused } = await check([[step("a", source)]]);
+  assert.deepEqual(refused, ["failed: a ended with SIGKILL and no complete result"]);
+});
+
 test("the steps of separate checks add up, and none that has passed runs again", async () => {
   const [a, b, c] = ["a", "b", "c"].map((name) => step(name, PASSES));
   const { records } = await check([[a]]);
@@ -177,12 +184,14 @@ test("an inconclusive attempt of an earlier check counts as the first", async ()
 test("after the command is killed, it resumes at the step that was running", async (t) => {
   requireFacility("posix");
   const { path: cwd } = await temporaryDirectory("checkout");
-  const [trace, pidFile] = [join(programs, "trace"), join(programs, "pid")];
+  const [trace, mark] = [join(programs, "trace"), JSON.stringify(join(programs, "started"))];
+  const server = createServer().listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
   const traced = (name, source) => [step(name, `fs.appendFileSync(${JSON.stringify(trace)}, "${name}"); ${source}`)];
   const hangsOnce = `
-    const path = ${JSON.stringify(pidFile)};
-    if (fs.existsSync(path)) ${PASSES};
-    else { fs.writeFileSync(path + ".new", String(process.pid)); fs.renameSync(path + ".new", path); hang(); }`;
+    if (fs.existsSync(${mark})) ${PASSES};
+    else { fs.writeFileSync(${mark}, ""); require("node:net").connect(${server.address().port}, "127.0.0.1").resume(); }`;
   const stages = [traced("a", PASSES), traced("b", hangsOnce), traced("c", PASSES)];
   // The real command, with these steps and without its requirements for the machine.
   for (const path of ["scripts/check-release.ts", "scripts/usage.ts", "scripts/release"])
@@ -199,10 +208,10 @@ test("after the command is killed, it resumes at the step that was running", asy
   const command = [process.execPath, ["scripts/check-release.ts"], { cwd, encoding: "utf8" }];
   const killed = spawn(...command);
   t.after(() => killed.kill());
-  await eventually(30_000, "the second step", () => existsSync(pidFile));
+  const [socket] = await within(30_000, "the second step", once(server, "connection"));
+  t.after(() => socket.destroy());
   killed.kill("SIGKILL");
-  await once(killed, "exit");
-  process.kill(Number(readFileSync(pidFile, "utf8")), "SIGKILL");
+  await within(30_000, "the end of that step", once(socket.resume(), "close"));
   assert.match(execFileSync(...command), /already passed: 1\..* may be published/s);
   assert.match(execFileSync(...command), /already passed: 3\.\n\S+ may be published/);
   assert.equal(readFileSync(trace, "utf8"), "abbc");
