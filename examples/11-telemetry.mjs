@@ -10,6 +10,7 @@ subscribe("holdfast:held", (/** @type {any} */ hold) => {
 subscribe("holdfast:released", (/** @type {any} */ hold) => {
   console.log("released", hold.name, performance.now() - since.get(hold) >= 50 ? "after 50 ms or more" : "at once");
 });
+subscribe("holdfast:lost", (/** @type {any} */ hold) => console.warn("lost", hold.name, hold.loss.reason));
 
 const locks = await connect(process.argv[2] ?? "sqlite:./locks.db");
 await locks.request("invoice:42", () => new Promise((resolve) => setTimeout(resolve, 60)));
