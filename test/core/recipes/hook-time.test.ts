@@ -1,6 +1,7 @@
 /** The time of `beforeClose` counts against the default `finishMs`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { internals } from "../../../src/core/locks/manager/internals.ts";
 import { connect } from "../../../src/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
@@ -30,8 +31,8 @@ for (const [hookMs, finishMs, expectedMs] of [
     });
     process.emit("SIGTERM", "SIGTERM");
     await Promise.all([running, closed.promise]);
-    // The shutdown ends one turn of the event loop after its last hook.
-    await new Promise((resolve) => setTimeout(resolve, 10));
+    // The next test's signal would count as a repetition of this one.
+    await eventually(10_000, "the end of the shutdown", () => process.listenerCount("SIGTERM") === 1);
     assert(delays.includes(expectedMs), String(delays));
     // The limit of the whole shutdown, which began with the hook.
     if (finishMs === undefined) assert(after.mock.calls.some((call) => call.arguments[0] === expectedMs + 2_500));
