@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { after, before, test } from "node:test";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { startRedisCluster } from "../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, startRedis, type RedisServer } from "../../../servers/redis.ts";
+import { connect } from "../../../src/index.ts";
 import { sample } from "../../support/extent.ts";
 
 const OPEN = { privileges: "allkeys allchannels +@all" };
@@ -38,6 +40,21 @@ async function run(source: string, onOpen?: () => void): Promise<{ code: number 
   clearTimeout(late);
   return { code, output };
 }
+
+test("a release has been sent when it resolves, even if a blocked event loop has used up its time", async (t) => {
+  const { code, output } = await run(`
+    import { connect } from ${JSON.stringify(new URL("../../../src/index.ts", import.meta.url).href)};
+    const locks = await connect(${JSON.stringify(server.url)});
+    await locks.request("loads the scripts", () => {});
+    const held = await Promise.all(["a", "b", "c"].map((name) => locks.acquire("blocked " + name, { ttlMs: 600000 })));
+    setImmediate(() => Promise.all(held.map((lock) => lock.release())).then(() => process.exit()));
+    setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4500));
+  `);
+  assert.equal(code, 0, output);
+  const locks = await connect(server.url);
+  t.after(() => locks.close());
+  await eventually(10_000, "the releases", async () => (await locks.query({ prefix: "blocked " })).held.length === 0);
+});
 
 for (const library of ["builtin", ...sample(["ioredis", "redis"])]) {
   test(`${library}: open connections do not keep the process alive, an awaited reply does`, async () => {

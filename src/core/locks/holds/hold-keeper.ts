@@ -2,7 +2,7 @@
  * What the holds of one lock manager share: their alarms, the check of the clocks, and what keeps the process alive.
  */
 import { Alarms } from "../../../runtime/alarms.ts";
-import type { Clock, Timer } from "../../../runtime/clock.ts";
+import { type Clock, type Timer, yieldToEventLoop } from "../../../runtime/clock.ts";
 import type { LossReason } from "../../../runtime/errors.ts";
 import { TransientSet } from "../../../runtime/transient.ts";
 import type { ManagedEngine } from "../managed-engine.ts";
@@ -62,7 +62,8 @@ export class HoldKeeper {
   /** Settles like `work`, or resolves at `untilMs` (monotonic) while it continues. Calls `onSettled` when `work` ends. */
   awaitUntil(untilMs: number, work: Promise<void>, onSettled?: (isResolved: boolean) => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const alarm = this.alarms.set(untilMs, resolve);
+      // After a blocked event loop, timers run before the commands that wait for the end of the turn have been sent.
+      const alarm = this.alarms.set(untilMs, () => void yieldToEventLoop().then(resolve));
       work.then(
         () => {
           alarm.cancel();
