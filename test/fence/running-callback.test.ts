@@ -87,16 +87,29 @@ test("a library that rejects without awaiting the callback leaves the name reser
   assert.equal(successor.status, "resolved");
 });
 
-test("close waits for a callback that still has to pass on the text of a transfer", async () => {
-  const { clock, join } = createWorld();
-  const { locks } = await join();
-  const { lock, result, end } = await hang(locks, {});
-  await Promise.all([lock.handOver(), clock.advance(10)]);
-  await eventually(10_000, "the rejection", () => result.status !== "pending");
-  const closed = track(locks.close({ finishMs: 60_000 }));
-  await clock.advance(20_000);
-  assert.equal(closed.status, "pending");
-  end();
-  await clock.advance(10);
-  assert.equal(closed.status, "resolved");
-});
+for (const [when, before] of [
+  ["at once", undefined],
+  ["later", Promise.resolve()],
+]) {
+  test(`close waits for a callback that transfers its lock ${when}, and still has to pass on the text`, async () => {
+    const { clock, join } = createWorld();
+    const { locks } = await join();
+    const database = new DatabaseSync(":memory:");
+    const options = { ...adapters.sqlite(database), fence: sqlFence("sqlite") };
+    database.exec(options.fence.schema);
+    const sent = Promise.withResolvers<void>();
+    const work = async (_, lock) => {
+      if (before !== undefined) await before;
+      await lock.handOver();
+      await sent.promise;
+    };
+    const result = track(fencedTransaction(locks, "a", options, work));
+    await eventually(10_000, "the rejection", () => result.status !== "pending");
+    const closed = track(locks.close({ finishMs: 60_000 }));
+    await clock.advance(20_000);
+    assert.equal(closed.status, "pending");
+    sent.resolve();
+    await clock.advance(10);
+    assert.equal(closed.status, "resolved");
+  });
+}

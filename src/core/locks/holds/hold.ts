@@ -318,8 +318,6 @@ export class Hold {
       },
     );
     this.#transfer = { succeeded, endWork };
-    // The transfer ends their transactions, so nothing else makes a shutdown wait for these callbacks.
-    if (this.#fencedCallbacks !== undefined) void this.#fencedCallbacks.ended().then(this.#lifecycle.beginWork());
     // Synchronous, so that this holder stops before a successor can start.
     this.#announceLoss("handed-over");
     void this.#leave(transfer.catch(() => {}));
@@ -361,7 +359,11 @@ export class Hold {
 
   /** The signal cannot tell them of the end, because it aborts earlier with `graceMs` or in a shutdown. */
   #interruptTransactions(): void {
-    if (this.#loss !== undefined && !this.#isUsable()) this.#fencedCallbacks?.interrupt(this.#loss);
+    const callbacks = this.#fencedCallbacks;
+    if (callbacks === undefined || this.#loss === undefined || this.#isUsable()) return;
+    // A callback still has to pass on the text of a transfer, and its transaction no longer delays a shutdown.
+    if (this.#transfer !== undefined) void callbacks.ended().then(this.#lifecycle.beginWork());
+    callbacks.interrupt(this.#loss);
   }
 
   /** To `lost`. */
