@@ -87,10 +87,7 @@ test("a library that rejects without awaiting the callback leaves the name reser
   assert.equal(successor.status, "resolved");
 });
 
-for (const [when, before] of [
-  ["at once", undefined],
-  ["later", Promise.resolve()],
-]) {
+for (const when of ["at once", "later"]) {
   test(`close waits for a callback that transfers its lock ${when}, and still has to pass on the text`, async () => {
     const { clock, join } = createWorld();
     const { locks } = await join();
@@ -99,7 +96,7 @@ for (const [when, before] of [
     database.exec(options.fence.schema);
     const sent = Promise.withResolvers<void>();
     const work = async (_, lock) => {
-      if (before !== undefined) await before;
+      if (when === "later") await Promise.resolve();
       await lock.handOver();
       await sent.promise;
     };
