@@ -29,6 +29,7 @@ import { byCpuTime, recordCpuTimes } from "./test-runner/cpu-times.ts";
 import { describeLoad } from "./test-runner/machine-load.ts";
 import { INJECT_STALLS, LOW_PRIORITY, UNTRACKED_PROMISES } from "./test-runner/node-flags.ts";
 import { failRecurringRetries } from "./test-runner/recurring-retries.ts";
+import { restingFiles, ROTATING_PATHS } from "./test-runner/rotating-files.ts";
 import { isLong, runFile, type Outcome } from "./test-runner/run-file.ts";
 import { schedule } from "./test-runner/schedule.ts";
 import { counts, findingsOf, summary } from "./test-runner/summary.ts";
@@ -95,9 +96,13 @@ function isUntimed(file: string): boolean {
   return UNTIMED_FILES.some((pattern) => pattern.test(file));
 }
 
+function neverWaits(file: string): boolean {
+  return FAST_FILES.test(file) && !/^test\/(conformance|engine-kit)\//.test(file);
+}
+
 /** The most expensive files start first, so that the others fill the gaps. Files that never wait keep the CPUs busy at the end. */
 function startOrder(a: string, b: string): number {
-  return Number(FAST_FILES.test(a)) - Number(FAST_FILES.test(b)) || byCpuTime(a, b) || a.localeCompare(b);
+  return Number(neverWaits(a)) - Number(neverWaits(b)) || byCpuTime(a, b) || a.localeCompare(b);
 }
 
 function matchingFiles(): string[] {
@@ -141,8 +146,7 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
   // Daylight saving time decides whether a window is refused. Tests of other zones set TZ themselves.
   process.env["TZ"] = "UTC";
   const seed = (process.env["HOLDFAST_SEED"] ??= String(values.all ? Date.now() % 2 ** 31 : DEFAULT_SEED));
-  const rotation = (process.env["HOLDFAST_ROTATION"] ??= countCommits());
-  if (!/^\d{1,9}$/.test(rotation)) usage(`HOLDFAST_ROTATION must be from 0 to 999999999; received ${rotation}.`);
+  process.env["HOLDFAST_ROTATION"] = rotation;
   const settings = `HOLDFAST_SEED=${seed} HOLDFAST_ROTATION=${rotation}`;
   process.env["NODE_COMPILE_CACHE"] ??= resolve("node_modules/.cache/compile");
   console.log(`Node ${process.version}, ${files.length} test files, ${settings}`);
@@ -198,8 +202,13 @@ for (const flag of ["jobs", "repeat"] as const) {
 }
 const [shard = 0, shards = 0] = /^\d+\/\d+$/.test(values.shard) ? values.shard.split("/").map(Number) : [];
 if (shard < 1 || shard > shards) usage(`--shard must be I/N with I between 1 and N; received ${values.shard}.`);
+const rotation = process.env["HOLDFAST_ROTATION"] ?? countCommits();
+if (!/^\d{1,9}$/.test(rotation)) usage(`HOLDFAST_ROTATION must be from 0 to 999999999; received ${rotation}.`);
 const matching = matchingFiles();
-const selected = matching.filter((file) => values.all || !isLong(file));
+const isGate = !values.all && !values.fast && positionals.length === 0 && values.since === undefined;
+const rotating = matching.filter((file) => !isLong(file) && ROTATING_PATHS.some((path) => matches(file, path)));
+const resting = isGate ? restingFiles(rotating, Number(rotation)) : [];
+const selected = matching.filter((file) => values.all || !(isLong(file) || resting.includes(file)));
 const omitted = matching.filter((file) => !selected.includes(file));
 if ((positionals.length > 0 || values.since !== undefined) && omitted.length > 0)
   console.error(`Long test files not selected: ${omitted.length}. Add --all to run them.`);

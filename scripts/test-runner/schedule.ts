@@ -9,7 +9,7 @@ import { hostTimes, quotaTimes } from "./machine-load.ts";
 const MIN_IDLE_SHARE = 0.3;
 const POLL_INTERVAL_MS = 250;
 const MIN_CONCURRENCY = 2;
-const MAX_CONCURRENCY = 8;
+const MAX_CONCURRENCY = 12;
 /** A long file is idle while its servers start, but may then need a whole CPU for minutes. */
 const MAX_LONG_FILES = availableParallelism() + 1;
 

@@ -5,9 +5,9 @@ import type { Outcome } from "./run-file.ts";
 
 const SLOWEST_LISTED = 10;
 
-/** `longFiles` are those that the run left out. */
-export function summary(outcomes: readonly Outcome[], longFiles: readonly string[]): string {
-  const lines = describeOmissions(outcomes, longFiles);
+/** `omittedFiles` are the long and rotating ones that the run left out. */
+export function summary(outcomes: readonly Outcome[], omittedFiles: readonly string[]): string {
+  const lines = describeOmissions(outcomes, omittedFiles);
   if (outcomes.length > SLOWEST_LISTED) {
     const slowest = outcomes.toSorted((a, b) => b.seconds - a.seconds).slice(0, SLOWEST_LISTED);
     lines.push(`slowest: ${slowest.map(({ file, seconds }) => `${file} ${seconds} s`).join(", ")}`, "");
@@ -53,13 +53,16 @@ export function findingsOf({ file, failures, hasWrongResult, retries, skips }: O
   ];
 }
 
-function describeOmissions(outcomes: readonly Outcome[], longFiles: readonly string[]): string[] {
+function describeOmissions(outcomes: readonly Outcome[], omittedFiles: readonly string[]): string[] {
   const lines: string[] = [];
-  if (longFiles.length > 0) {
-    const directories = [...Map.groupBy(longFiles, dirname)].map(
+  if (omittedFiles.length > 0) {
+    const directories = [...Map.groupBy(omittedFiles, dirname)].map(
       ([directory, files]) => `${directory} (${files.length})`,
     );
-    lines.push(`omitted (${longFiles.length}): long files, which --all --list names`, `  in ${directories.join(", ")}`);
+    lines.push(
+      `omitted (${omittedFiles.length}): long or rotating files, which --all --list names`,
+      `  in ${directories.join(", ")}`,
+    );
   }
   const sampled = outcomes.filter(({ omissions }) => omissions.length > 0);
   if (sampled.length > 0) {

@@ -130,7 +130,7 @@ test("samples rotate, and the closing lines count what was left out", async () =
   for (const [HOLDFAST_ROTATION, rows] of Object.entries({ 0: "row x,row y", 1: "row z,row x" })) {
     const { stdout } = await runProject(files, "", [], { HOLDFAST_ROTATION });
     assert.equal(stdout.match(/row \w/g).join(), rows);
-    assert.ok(stdout.includes(`HOLDFAST_ROTATION=${HOLDFAST_ROTATION}\nomitted (1): long files`), stdout);
+    assert.ok(stdout.includes(`HOLDFAST_ROTATION=${HOLDFAST_ROTATION}\nomitted (1): long or rotating files`), stdout);
     assert.match(stdout, /^omitted \(1\): tests.*\n {2}in test\/a.test.ts \(1\)$/m);
   }
 });
@@ -154,6 +154,14 @@ test("a missing server is a failure in CI", async () => {
     "true",
   );
   assert.deepEqual([status, counts], [1, "1 passed, 1 failed, 1 skipped"]);
+});
+
+test("rotating files take turns in the gate, and all run when they are selected", async () => {
+  const files = { a: "", "doctor-b": "", "doctor-c": "" };
+  const listed = async (HOLDFAST_ROTATION, ...flags) =>
+    (await runProject(files, "", ["--list", ...flags], { HOLDFAST_ROTATION })).stdout.match(/\w(?=\.test)/g).join("");
+  assert.deepEqual([await listed("0"), await listed("1"), await listed("2")], ["ab", "ac", "a"]);
+  assert.deepEqual([await listed("2", "doctor"), await listed("2", "--all")], ["bc", "abc"]);
 });
 
 test("a filter matches whole words, and selects long files only with --all", async () => {
