@@ -13,7 +13,8 @@ import type { Store } from "./store.ts";
 
 const HOLD_MS = 5;
 const SELECTION_ROUND_MS = 200;
-const SELECTION_ROUNDS = 2;
+/** With two, noise can select a peer that is a quarter slower than the best. */
+const SELECTION_ROUNDS = 5;
 /** The interval of a polling peer while its library and its driver's settings are selected. */
 const INITIAL_POLL_MS = 5;
 
