@@ -1,6 +1,6 @@
-/** Test files that take turns in the gate. None of them guards a lock or stored data, and the release check runs them all. */
+/** Test files that take turns in the gate. The release check runs them all. Do not add a test of exclusion or of stored data. */
 
-/** Files and directories: reports, the project's own tools, examples, and the cost of an operation. */
+/** Files and directories: reports, the project's own tools, examples, details of connections, and the cost of an operation. */
 export const ROTATING_PATHS: readonly string[] = [
   "test/doctor",
   "test/release",
