@@ -45,8 +45,9 @@ export class MongodbBackend implements RecordBackend {
     const hello = await checkServer(this.#connection);
     await this.#refuseOtherSet(hello);
     for (const risk of await this.prepare(connectionId, hello)) {
-      if (risk.subject === "collation") refuseUnsafe([risk], this.accepted);
-      else enforce([risk], this.accepted);
+      // An old driver cannot admit a second holder.
+      if (risk.subject === "driver") enforce([risk], this.accepted);
+      else refuseUnsafe([risk], this.accepted);
     }
   }
 
