@@ -4,10 +4,19 @@ import type { CaseDefinition } from "../case.ts";
 import { eventually, pause, rejection, rejectsWith, timed, within } from "../expect.ts";
 import { assumeTiming } from "../timing.ts";
 import { EngineUnavailableError, LockTimeoutError } from "../../src/index.ts";
+import { refusesShared } from "./refusals.ts";
 
 /** Long enough for a healthy store to report that the lock is busy. */
 const WAIT_MS = 1_000;
 const ORPHAN_TTL_MS = 60_000;
+
+/** Aborts `call` while its first command is in flight. */
+function abortAtOnce<T>(call: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const controller = new AbortController();
+  const result = call(controller.signal);
+  controller.abort();
+  return result;
+}
 
 export const SETTLING: readonly CaseDefinition[] = [
   {
@@ -97,6 +106,52 @@ export const SETTLING: readonly CaseDefinition[] = [
         }
         await (await within(stage.lateMs, "acquiring after an abort that crossed a grant", next)).release();
       }
+    },
+  },
+  {
+    id: "L3/own-withdrawal",
+    title: "a call that has ended without a lock does not make it busy for the same lock manager",
+    needs: {},
+    body: async (stage) => {
+      const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
+      const busyName = `${stage.name}/busy`;
+      const holder = await other.acquire(busyName);
+      const calls = {
+        "an aborted request": () => abortAtOnce((signal) => locks.acquire(stage.name, { signal })),
+        "an aborted attempt": () => abortAtOnce((signal) => locks.acquire(stage.name, { signal, waitMs: 0 })),
+        "a set with a busy name": () => locks.acquireAll([stage.name, busyName], { waitMs: 0 }),
+      };
+      for (const [what, call] of Object.entries(calls)) {
+        for (let round = 0; round < 3; round++) {
+          await rejection(call());
+          const lock = await locks.tryAcquire(stage.name);
+          assert.ok(lock !== null, `the lock is busy after ${what}`);
+          await lock.release();
+        }
+      }
+      await rejection(abortAtOnce((signal) => locks.acquire(busyName, { signal })));
+      assert.equal(await locks.tryAcquire(busyName), null);
+      await holder.release();
+    },
+  },
+  {
+    id: "L3/own-withdrawn-writer",
+    title: "a writer that has been aborted does not keep out a reader of the same lock manager",
+    needs: { traits: ["shared"] },
+    otherwise: refusesShared,
+    body: async (stage) => {
+      const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
+      const holder = await other.acquire(stage.name, { mode: "shared" });
+      for (let round = 0; round < 3; round++) {
+        const controller = new AbortController();
+        const writer = rejection(locks.acquire(stage.name, { signal: controller.signal }));
+        await stage.pending(other, 1);
+        controller.abort();
+        const reader = await locks.tryAcquire(stage.name, { mode: "shared" });
+        assert.ok(reader !== null, "the lock is busy for a reader");
+        await Promise.all([reader.release(), writer]);
+      }
+      await holder.release();
     },
   },
   {

@@ -6,7 +6,7 @@ import { IS_FULL_RUN, reportOmitted, sample } from "../support/extent.ts";
 /** Mutual exclusion, tokens, ownership, renewal, and killed and paused holders. Every engine runs these. */
 const ESSENTIAL = [
   /^S[1-5]\/(?!backend-(expiry|\w+-of-processes))/,
-  /^(L1\/killed-(holder|leader-with-a-minimum-hold)|L2\/prompt|L3\/(abort|short-wait)|L4\/lost-reply-to-a-request|L5\/contention)$/,
+  /^(L1\/killed-(holder|leader-with-a-minimum-hold)|L2\/prompt|L3\/(abort|short-wait|own-withdrawal)|L4\/lost-reply-to-a-request|L5\/contention)$/,
   /^(ttlMs\/renewed|minHoldMs\/released-early|loss\/evicted|handOver\/once|oncePer\/record)$/,
 ];
 

@@ -8,6 +8,7 @@ import { JOB_RECORD_PREFIX } from "../contract/markers.ts";
 import type { RecoveryGate } from "../contract/recovery-gate.ts";
 import type { GateUpkeep } from "./gate-upkeep.ts";
 import type { ReleaseRetries } from "./release-retries.ts";
+import type { Removals } from "./removals.ts";
 import type { RenewalBatches } from "./renewal-batches.ts";
 
 export interface LeaseConnection {
@@ -17,6 +18,8 @@ export interface LeaseConnection {
   readonly alarms: Alarms;
   readonly renewals: RenewalBatches;
   readonly releases: ReleaseRetries;
+  /** Of cancelled requests and of grants that no caller has received. No caller awaits these. */
+  readonly withdrawals: Removals;
   readonly upkeep: GateUpkeep;
   /** Whom the store's events concern, by request id: a request while it is pending, its grant afterwards. */
   readonly requests: TransientMap<string, ActiveRequest & { check(): void }>;

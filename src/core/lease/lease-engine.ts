@@ -27,11 +27,13 @@ import type { LeaseStore, StoreEvents } from "../contract/lease-store.ts";
 import { GateWait, passesGate } from "./pause.ts";
 import { PendingRequest } from "./pending-request.ts";
 import { ReleaseRetries } from "./release-retries.ts";
+import { Removals } from "./removals.ts";
 import { RenewalBatches } from "./renewal-batches.ts";
 import { takeOver } from "./take-over.ts";
 
 /** How long `close` waits for pending releases. The remaining leases then expire. */
 const CLOSE_PATIENCE_MS = 2_000;
+const UNCONFIRMED_RELEASE = "the store has not confirmed an earlier release of this lock";
 
 export class LeaseEngine implements Engine {
   readonly clock: Clock;
@@ -65,6 +67,7 @@ export class LeaseEngine implements Engine {
       alarms,
       renewals: new RenewalBatches(store),
       releases: new ReleaseRetries(clock, alarms),
+      withdrawals: new Removals(),
       upkeep: new GateUpkeep(clock, alarms, (spec) => gateFor(this.#connection, spec)),
       requests: new TransientMap(),
     };
@@ -102,9 +105,10 @@ export class LeaseEngine implements Engine {
 
   request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null>;
   async request(spec: RequestSpec, signal?: AbortSignal | Stop): Promise<Grant | null> {
-    const { releases } = this.#connection;
+    const { releases, withdrawals } = this.#connection;
     const earlierReleases = spec.wait ? undefined : releases.unconfirmed(spec.name);
-    let hasAwaitedReleases = false;
+    const earlierWithdrawals = spec.wait ? undefined : withdrawals.of(spec.name);
+    let hasAwaitedRemovals = false;
     for (let wasQueued = false; ; wasQueued = spec.wait) {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
@@ -121,13 +125,16 @@ export class LeaseEngine implements Engine {
         continue;
       }
       if (outcome !== "busy") return outcome;
+      if (hasAwaitedRemovals) return null;
       // A release that was still in flight before this request may have failed since.
       const ownReleases = releases.unconfirmed(spec.name) ?? earlierReleases;
-      if (ownReleases === undefined || hasAwaitedReleases) return null;
-      // The lock may be busy only because an outage has delayed this client's release.
-      spec.progress?.failed(new EngineUnavailableError("the store has not confirmed an earlier release of this lock"));
-      await unlessAborted(ownReleases, asSignal(signal));
-      hasAwaitedReleases = true;
+      const ownWithdrawals = withdrawals.of(spec.name) ?? earlierWithdrawals;
+      if (ownReleases === undefined && ownWithdrawals === undefined) return null;
+      // The lock may be busy only because of a request of this client that has ended. A failed release is an outage.
+      if (ownReleases === undefined) spec.progress?.sent();
+      else spec.progress?.failed(new EngineUnavailableError(UNCONFIRMED_RELEASE));
+      await unlessAborted(Promise.all([ownReleases, ownWithdrawals]), asSignal(signal));
+      hasAwaitedRemovals = true;
     }
   }
 

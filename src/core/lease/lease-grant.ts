@@ -124,6 +124,7 @@ export class LeaseGrant extends BaseGrant implements Grant {
     const { name, requestId } = this.#request;
     if (this.releasing !== undefined) return this.releasing;
     this.releasing = this.#leave(() => this.#connection.store.withdraw(name, requestId));
+    this.#connection.withdrawals.add(name, this.releasing);
     this.withdrawLateCopies();
     return this.releasing;
   }

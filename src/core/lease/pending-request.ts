@@ -224,7 +224,7 @@ export class PendingRequest implements Delivery {
   #cancel(retryForMs: number = this.spec.steal ? STEAL_WITHDRAWAL_MS : this.spec.ttlMs): boolean {
     if (!this.#enter("ended")) return false;
     this.#connection.store.cancel?.(this.request.requestId);
-    this.#withdraw(retryForMs);
+    this.#connection.withdrawals.add(this.request.name, this.#withdraw(retryForMs));
     return true;
   }
 
@@ -263,7 +263,7 @@ export class PendingRequest implements Delivery {
     if (answer.state === "busy" || answer.state === "gone") {
       this.#enter("ended");
       // SQLite keeps an expired request while its guarded command runs, which would block this process's next request.
-      if (answer.state === "gone" || this.#mayArriveLate) this.#withdraw(this.spec.ttlMs);
+      if (answer.state === "gone" || this.#mayArriveLate) void this.#withdraw(this.spec.ttlMs);
       this.#outcome.resolve(answer.state === "busy" ? "busy" : "lapsed");
       return;
     }
@@ -350,14 +350,15 @@ export class PendingRequest implements Delivery {
     return gateFor(this.#connection, this.spec);
   }
 
-  #withdraw(retryForMs: number): void {
+  #withdraw(retryForMs: number): Promise<void> {
     const { clock, releases, store } = this.#connection;
     const { name, requestId, steal } = this.request;
     const added = this.#added ?? Promise.resolve();
     // The withdrawal must not overtake the command that adds the request.
     const withdraw = (): Promise<void> => added.then(() => store.withdraw(name, requestId, steal));
-    void releases.release(withdraw, clock.monotonicMs() + retryForMs, name);
+    const withdrawn = releases.release(withdraw, clock.monotonicMs() + retryForMs, name);
     void added.then(() => this.#mayArriveLate && releases.repeat(withdraw));
+    return withdrawn;
   }
 
   /** A name can move to another shard while the request waits. */

@@ -9,6 +9,7 @@ import { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { ReleaseRetries } from "../../core/lease/release-retries.ts";
+import { Removals } from "../../core/lease/removals.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits, WithdrawOptions } from "../../core/contract/engine.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
@@ -124,8 +125,8 @@ export class RedlockEngine implements Engine {
       engine: this,
       group,
       releases: this.#releases,
-      releasing: new Map(),
-      abandoned: new Map(),
+      releasing: new Removals(),
+      abandoned: new Removals(),
       renewals: new Renewals(group),
       channel: this.#channel,
       limiter: new AttemptLimiter(),

@@ -2,6 +2,7 @@
 import { instant } from "../../runtime/clock.ts";
 import { BaseGrant } from "../../core/lease/base-grant.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
+import type { Removals } from "../../core/lease/removals.ts";
 import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, LockLostError } from "../../runtime/errors.ts";
 import { remainingMs, renewedLease } from "../../core/contract/lease.ts";
@@ -17,8 +18,8 @@ export interface GrantParts {
   readonly group: NodeGroup;
   readonly releases: ReleaseRetries;
   readonly renewals: Renewals;
-  /** By name, the releases that a majority has not confirmed yet. */
-  readonly releasing: Map<string, Promise<void>>;
+  /** The releases that a majority has not confirmed yet. */
+  readonly releasing: Removals;
   /** Called when the grant ends. */
   forget(grant: RedlockGrant): void;
 }
@@ -210,8 +211,7 @@ export class RedlockGrant extends BaseGrant implements Grant {
     const mode = contended ? "next" : "wake";
     const { group, releases, releasing } = this.#parts;
     const released = releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode });
-    releasing.set(name, released);
-    void released.then(() => releasing.get(name) === released && releasing.delete(name));
+    releasing.add(name, released);
     return released;
   }
 }

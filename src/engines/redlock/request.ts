@@ -7,6 +7,7 @@ import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { outlasts } from "../../core/contract/wait-policy.ts";
+import type { Removals } from "../../core/lease/removals.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { QuorumAttempt, type AttemptResult } from "./acquire.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
@@ -28,8 +29,8 @@ export interface AcquisitionParts extends GrantParts {
   readonly withdrawing: AbortSignal;
   /** Called with the reason at the same time: a listener here costs a request much less than one of the signal. */
   readonly onWithdraw: Set<(reason: unknown) => void>;
-  /** By name, the release of the votes of an attempt whose request was withdrawn. */
-  readonly abandoned: Map<string, Promise<void>>;
+  /** The releases of the votes of attempts whose request was withdrawn. */
+  readonly abandoned: Removals;
   add(grant: RedlockGrant): void;
   /** Whether this process holds the lock. */
   holds(name: string): boolean;
@@ -102,7 +103,7 @@ export class Acquisition {
   /** Makes one attempt, and retries only while the lock has no holder. */
   async once(): Promise<RedlockGrant | null> {
     // A vote can overtake a release that is sent again after NOSCRIPT.
-    this.#cleanup = this.#parts.releasing.get(this.#spec.name) ?? this.#parts.abandoned.get(this.#spec.name);
+    this.#cleanup = this.#parts.releasing.of(this.#spec.name) ?? this.#parts.abandoned.of(this.#spec.name);
     for (;;) {
       const outcome = await this.#attempt(false);
       if (outcome instanceof RedlockGrant) return outcome;
@@ -127,7 +128,7 @@ export class Acquisition {
    * process.
    */
   async wait(queue: LocalQueue, request: LocalRequest, first: boolean): Promise<RedlockGrant> {
-    this.#wasUnanswered = this.#parts.abandoned.has(this.#spec.name);
+    this.#wasUnanswered = this.#parts.abandoned.of(this.#spec.name) !== undefined;
     if (!first) {
       this.#contended = true;
       await this.#turn(queue, request);
@@ -241,10 +242,8 @@ export class Acquisition {
       result = await this.#orAborted(attempt);
     } catch (error) {
       // `close` waits for this, so that votes still in flight are released.
-      const { abandoned } = this.#parts;
       const released = releases.release(() => attempt.then(() => release(true)), untilMs);
-      abandoned.set(name, released);
-      void released.then(() => abandoned.get(name) === released && abandoned.delete(name));
+      this.#parts.abandoned.add(name, released);
       throw error;
     }
     if (result.state !== "won") {

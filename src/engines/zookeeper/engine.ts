@@ -5,6 +5,7 @@
  */
 import type { AcceptedRisks } from "../../config/accept.ts";
 import { withTriggerPoll } from "../../config/trigger-poll.ts";
+import { unlessAborted } from "../../runtime/abort.ts";
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type {
@@ -19,6 +20,7 @@ import type {
 import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
+import { Removals } from "../../core/lease/removals.ts";
 import { divergenceError, engineError, isSessionOver } from "./errors.ts";
 import { AGAIN, type LockRequest } from "./request.ts";
 import type { LockSession } from "./lock-session.ts";
@@ -46,6 +48,7 @@ export class ZooKeeperEngine implements Engine {
   readonly #sessions: Sessions;
   readonly #reader: QueueReader;
   readonly #requests = new Set<LockRequest>();
+  readonly #withdrawals = new Removals();
   /** Cancels the requests that are waiting for a session. */
   readonly #withdrawing = new AbortController();
   #closing: Promise<void> | undefined;
@@ -79,7 +82,15 @@ export class ZooKeeperEngine implements Engine {
   }
 
   /** Rejects if the store fails. The lock manager repeats the request, which then begins a new session. */
-  async request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
+  request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
+    const withdrawals = spec.wait ? undefined : this.#withdrawals.of(spec.name);
+    const attempt = this.#request(spec, signal);
+    if (withdrawals === undefined) return attempt;
+    // The lock may be busy only because of a request that this client has cancelled.
+    return attempt.then((grant) => grant ?? unlessAborted(withdrawals, signal).then(() => this.#request(spec, signal)));
+  }
+
+  async #request(spec: RequestSpec, signal: AbortSignal | undefined): Promise<Grant | null> {
     let restarts = 0;
     for (;;) {
       if (this.#closing !== undefined) throw new ClosedError();
@@ -89,7 +100,8 @@ export class ZooKeeperEngine implements Engine {
       const session = this.#sessions.current;
       const request = session && this.#begin(session, spec);
       try {
-        const grant = await (request?.grant(signal) ?? this.#sessions.renew(this.#ending(spec, signal)));
+        const grant = await (request?.grant(signal, this.#withdrawals) ??
+          this.#sessions.renew(this.#ending(spec, signal)));
         if (grant !== undefined && grant !== AGAIN) return grant;
         // A burst of requests can fill any number of sessions.
         if (grant === AGAIN && !session?.full) restarts = request?.wasQueued ? 0 : restarts + 1;

@@ -3,6 +3,7 @@
  * are deleted afterwards.
  */
 import type { Client, Grant, RequestSpec } from "../../core/contract/engine.ts";
+import type { Removals } from "../../core/lease/removals.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
@@ -50,17 +51,23 @@ export abstract class LockRequest {
     this.spec.progress?.queued(data === undefined ? undefined : parseClient(data));
   }
 
-  /** Resolves to null if the lock is busy and the request must not wait. Rejects with the signal's reason on abort. */
-  grant(signal: AbortSignal | undefined): Promise<Grant | null | typeof AGAIN> {
+  /**
+   * Resolves to null if the lock is busy and the request must not wait. On abort, rejects with the signal's reason, and
+   * is in `withdrawals` until the deletion of its nodes has been sent. The session's later commands follow that.
+   */
+  grant(signal: AbortSignal | undefined, withdrawals: Removals): Promise<Grant | null | typeof AGAIN> {
     return new Promise((resolve, reject) => {
       const onAbort = (): void => this.withdraw(signal?.reason);
       signal?.addEventListener("abort", onAbort, { once: true });
-      this.#reject = reject;
+      this.#reject = (reason) => {
+        withdrawals.add(this.spec.name, ended);
+        reject(reason);
+      };
       const settled = (): void => {
         this.#reject = undefined;
         signal?.removeEventListener("abort", onAbort);
       };
-      this.#grant().then(
+      const ended = this.#grant().then(
         (grant) => {
           settled();
           if (!this.#withdrawn) resolve(grant);

@@ -1,5 +1,6 @@
 /** A deployment of three nodes whose calls the test answers. */
 import { ReleaseRetries } from "../../../src/core/lease/release-retries.ts";
+import { Removals } from "../../../src/core/lease/removals.ts";
 import { AskedNodes } from "../../../src/engines/redlock/asked-nodes.ts";
 import { RedlockGrant } from "../../../src/engines/redlock/grant.ts";
 import { nodeLeaseMs, resolveOptions, undecidedMs } from "../../../src/engines/redlock/options.ts";
@@ -59,8 +60,8 @@ export function stage() {
     group,
     releases: new ReleaseRetries(clock, new Alarms(clock)),
     renewals: new Renewals(group),
-    releasing: new Map(),
-    abandoned: new Map(),
+    releasing: new Removals(),
+    abandoned: new Removals(),
     channel: "channel",
     add: (grant) => grants.add(grant),
     forget: (grant) => grants.delete(grant),
