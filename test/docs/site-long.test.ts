@@ -206,7 +206,7 @@ test("a search for an option finds the section that explains it first", async (t
     minHoldMs: "guide/lock-types#rate-limiting",
     minReplicas: "engines/redis#surviving-a-failover",
     onDeadlock: "guide/inspecting#deadlock-detection",
-    onError: "guide/scheduled-jobs#finding-an-error",
+    onError: "guide/scheduled-jobs#scheduled-jobs",
     onWarning: "details/scheduled-jobs#warnings",
     permits: "guide/lock-types#semaphore",
     recoveryMs: "guarantees#data-loss",
