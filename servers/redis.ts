@@ -1,6 +1,7 @@
 /** One private Redis server on 127.0.0.1, for tests, faults and benchmarks. Starts in about 50 ms. */
 import { chmod, cp, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import { createClockShim, type ClockShim } from "./clock-shim.ts";
@@ -265,6 +266,8 @@ class PrivateRedis implements RedisServer {
   async setClockOffset(offsetMs: number): Promise<void> {
     if (this.#shim === undefined) throw new Error("start the server with { clock: true } to move its clock");
     await this.#shim.setOffset(offsetMs);
+    // Valkey reads the wall clock at most once per millisecond, and a timer can fire almost a millisecond early.
+    await sleep(2);
   }
 
   async stop(): Promise<void> {
