@@ -3,6 +3,7 @@ import { type Alarm, Alarms } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ClientClosedError, warnOfClosedClient } from "../../runtime/closed-client.ts";
+import { waitAtMost } from "../../runtime/timeouts.ts";
 
 const FIRST_RETRY_MS = 20;
 const MAX_RETRY_MS = 1_000;
@@ -142,16 +143,13 @@ export class ReleaseRetries {
     return this.#deadlines.isEmpty ? Promise.resolve() : (this.#idle ??= Promise.withResolvers()).promise;
   }
 
-  /** Resolves when no release is in flight, or abandons the remaining ones after `patienceMs`. */
+  /**
+   * Resolves when no release is in flight, or abandons the remaining ones after `patienceMs`. After a blocked event loop,
+   * they have up to a second more, because they may not have been sent yet.
+   */
   async finish(patienceMs: number): Promise<void> {
     this.#isFinishing = true;
-    await new Promise<void>((resolve) => {
-      const alarm = this.#alarms.set(this.#clock.monotonicMs() + patienceMs, resolve);
-      void this.idle().then(() => {
-        alarm.cancel();
-        resolve();
-      });
-    });
+    await waitAtMost(this.#clock, patienceMs, this.idle());
     this.#closed = true;
     this.#deadlines.flush();
   }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { after, before, test } from "node:test";
+import { after, before, describe, test } from "node:test";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { startRedisCluster } from "../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, startRedis, type RedisServer } from "../../../servers/redis.ts";
@@ -41,19 +41,34 @@ async function run(source: string, onOpen?: () => void): Promise<{ code: number 
   return { code, output };
 }
 
-test("a release has been sent when it resolves, even if a blocked event loop has used up its time", async (t) => {
-  const { code, output } = await run(`
-    import { connect } from ${JSON.stringify(new URL("../../../src/index.ts", import.meta.url).href)};
-    const locks = await connect(${JSON.stringify(server.url)});
-    await locks.request("loads the scripts", () => {});
-    const held = await Promise.all(["a", "b", "c"].map((name) => locks.acquire("blocked " + name, { ttlMs: 600000 })));
-    setImmediate(() => Promise.all(held.map((lock) => lock.release())).then(() => process.exit()));
-    setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4500));
-  `);
-  assert.equal(code, 0, output);
-  const locks = await connect(server.url);
-  t.after(() => locks.close());
-  await eventually(10_000, "the releases", async () => (await locks.query({ prefix: "blocked " })).held.length === 0);
+/** Each block outlasts every time limit of its call. */
+const BLOCKED_CALLS = {
+  release: { blockMs: 4_500, call: "Promise.all(held.map((lock) => lock.release()))" },
+  close: { blockMs: 10_500, call: "locks.close()" },
+};
+
+describe("after a blocked event loop has used up its time", { concurrency: true }, () => {
+  for (const client of ["builtin", "ioredis", "redis"]) {
+    for (const [name, { blockMs, call }] of Object.entries(BLOCKED_CALLS)) {
+      test(`${client}: ${name} resolves only when the releases have been sent`, async (t) => {
+        const url = new URL(server.url);
+        url.searchParams.set("client", client);
+        const prefix = `blocked ${client} ${name} `;
+        const { code, output } = await run(`
+          import { connect } from ${JSON.stringify(new URL("../../../src/index.ts", import.meta.url).href)};
+          const locks = await connect(${JSON.stringify(url.href)});
+          await locks.request("loads the scripts", () => {});
+          const held = await Promise.all([1, 2, 3].map((n) => locks.acquire("${prefix}" + n, { ttlMs: 600000 })));
+          setImmediate(() => ${call}.then(() => process.exit()));
+          setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${blockMs}));
+        `);
+        assert.equal(code, 0, output);
+        const locks = await connect(server.url);
+        t.after(() => locks.close());
+        await eventually(10_000, "the releases", async () => (await locks.query({ prefix })).held.length === 0);
+      });
+    }
+  }
 });
 
 for (const library of ["builtin", ...sample(["ioredis", "redis"])]) {
