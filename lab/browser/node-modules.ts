@@ -30,5 +30,5 @@ export class AsyncResource {
 }
 
 /** Diagnostics channels have no subscribers here. */
-export const channel = (): { hasSubscribers: false } => ({ hasSubscribers: false });
+export const channel = (): { hasSubscribers: false; publish(): void } => ({ hasSubscribers: false, publish() {} });
 export const tracingChannel = channel;

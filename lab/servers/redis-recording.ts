@@ -31,7 +31,7 @@ export const readKey: LockReader = (ask) => ({
 
 /** The Redis engine precedes the description of a client with its channel, which the scripts rewrite. */
 export function withoutChannel(field: string): string {
-  return field.replace(/^\S+ +(?=\[)/, "");
+  return field.replace(/^\S* +(?=\[)/, "");
 }
 
 export class RecordedRedis extends SimulatedRedis {

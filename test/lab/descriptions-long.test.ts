@@ -20,13 +20,13 @@ test("the rate of polls follows from the polling interval", async () => {
   const scenario = SCENARIOS.find(({ id }) => id === "mysql-polling");
   for (const waiters of [1, 3, 8]) {
     for (const [pollMs, rate] of [
-      [500, "2 times"],
-      [1_000, "once"],
-      [2_000, "less than once"],
+      [500, "polls 2 times"],
+      [1_000, "polls once"],
+      [2_000, "sends less than one request"],
     ]) {
       const settings = { pollMs, waiters };
       const { naive } = await play(scenario.id, settings);
-      assert.equal(verdictOf(naive, scenario, settings, EN.say)[0], `Each waiter polls ${rate} a second.`);
+      assert.equal(verdictOf(naive, scenario, settings, EN.say)[0], `Each waiter ${rate} a second.`);
     }
   }
 });

@@ -11,13 +11,17 @@ export { colorOf, type Frame, scaleOf } from "./canvas.ts";
 
 /** Leaves room for the counter's final value, even on a phone. */
 const END_MARGIN = 1.08;
+/** A shorter run gets a fixed margin, because the next step of its scale would leave no room for the labels in its bars. */
+const LONG_RUN_MS = 20_000;
+const SHORT_END_MARGIN_MS = 300;
 
 /**
  * A common scale for runs that are compared. It changes in steps, so that it stays stable while a setting is dragged.
  */
 export function frameOf(runs: readonly Run[]): Omit<Frame, "width"> {
-  const neededMs = Math.max(...runs.map(({ endMs }) => endMs)) * END_MARGIN;
-  const stepMs = neededMs > 20_000 ? 5_000 : 2_000;
+  const lastMs = Math.max(...runs.map(({ endMs }) => endMs));
+  const neededMs = lastMs > LONG_RUN_MS ? lastMs * END_MARGIN : lastMs + SHORT_END_MARGIN_MS;
+  const stepMs = neededMs > LONG_RUN_MS ? 5_000 : 2_000;
   const lengths = runs.flatMap((run) => run.servers.map(({ atMs, endsMs }) => (endsMs ?? atMs) - atMs));
   return { endMs: Math.ceil(neededMs / stepMs) * stepMs, leaseMs: Math.max(1, ...lengths) };
 }

@@ -91,7 +91,7 @@ export const EN: Texts = {
     idle: (ms) => `The lock is idle for ${duration(ms)}.`,
     asksAgain: (perSecond) => {
       if (perSecond === 0) return "Each waiter sends one request.";
-      if (perSecond < 1) return "Each waiter polls less than once a second.";
+      if (perSecond < 1) return "Each waiter sends less than one request a second.";
       if (perSecond === 1) return "Each waiter polls once a second.";
       return `Each waiter polls ${perSecond < 10 ? perSecond : Math.round(perSecond)} times a second.`;
     },

@@ -93,7 +93,7 @@ export const ZH: Texts = {
     idle: (ms) => `锁闲置了 ${duration(ms)}。`,
     asksAgain: (perSecond) => {
       if (perSecond === 0) return "等待者只问一次。";
-      if (perSecond < 1) return "每个等待者每秒查询不到一次。";
+      if (perSecond < 1) return "每个等待者每秒发送不到一个请求。";
       return `每个等待者每秒查询 ${perSecond < 10 ? perSecond : Math.round(perSecond)} 次。`;
     },
     woken: (clients) => `一次释放唤醒 ${clients} 个等待者。`,
