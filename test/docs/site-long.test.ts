@@ -194,9 +194,13 @@ test("a search for an option finds the section that explains it first", async (t
   const page = await open(t, PHONE, "");
   const expected = {
     accept: "production#accepting-a-risk",
+    afterClose: "guide/service#graceful-shutdown",
+    beforeClose: "guide/service#graceful-shutdown",
     catchUpMs: "guide/scheduled-jobs#deploys",
+    every: "guide/scheduled-jobs#intervals",
     finishMs: "guide/service#graceful-shutdown",
     graceMs: "guide/lost-lock#stopping-the-work",
+    hookTimeoutMs: "guide/service#graceful-shutdown",
     ifAvailable: "guide/everyday-use#try-without-waiting-trylock",
     kubeConfig: "engines/kubernetes#kubeconfig-files",
     lazy: "guide/service#startup",
