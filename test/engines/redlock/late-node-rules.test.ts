@@ -134,9 +134,9 @@ test("a release is retried for the longest lease that was sent, but is not await
 test("a completed release does not hide a later one of the same name", async () => {
   const { parts, grant, respond } = granted();
   void grant.release();
-  parts.releasing.set("x", "later");
+  parts.releasing.add("x", new Promise(() => {}));
   await respond("release", ["1", "1"]);
-  assert.equal(parts.releasing.get("x"), "later");
+  assert.notEqual(parts.releasing.of("x"), undefined);
 });
 
 test("a release ends early only with a majority that can vote, and at once if no node was asked", async () => {

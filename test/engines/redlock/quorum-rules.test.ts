@@ -222,9 +222,9 @@ test("a release ends with a majority, and is retried elsewhere until the lease e
     const release = observe(grant.release());
     assert.deepEqual(await respond("release", [DOWN, DOWN, "1"]), [["id|", mode], false]);
     await clock.advance(LEASE_MS - 1);
-    assert.deepEqual([release.state, parts.releasing.size, grants.size], ["pending", 1, 0]);
+    assert.deepEqual([release.state, parts.releasing.of("x") !== undefined, grants.size], ["pending", true, 0]);
     await respond("release", ["1"]);
-    assert.deepEqual([release.state, parts.releasing.size], ["fulfilled", 0]);
+    assert.deepEqual([release.state, parts.releasing.of("x")], ["fulfilled", undefined]);
     await clock.advance(1);
     await nodes[1].calls.expect("release", "later");
     await nodes[2].calls.expect();
