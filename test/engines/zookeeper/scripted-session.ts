@@ -1,6 +1,7 @@
 /** A lock session on a client whose calls the test answers. */
 import assert from "node:assert/strict";
 import { ConnectionLossError, ZooKeeperError } from "../../../src/clients/zookeeper/errors.ts";
+import { Removals } from "../../../src/core/lease/removals.ts";
 import { CreationOrder } from "../../../src/engines/zookeeper/creation-order.ts";
 import { LockSession } from "../../../src/engines/zookeeper/lock-session.ts";
 import { Alarms } from "../../../src/runtime/alarms.ts";
@@ -44,7 +45,8 @@ export function stage() {
   };
   const session = new LockSession(zk, options);
   const controller = new AbortController();
-  const start = (Request, changes) => observe(new Request(session, { ...SPEC, ...changes }).grant(controller.signal));
+  const start = (Request, changes) =>
+    observe(new Request(session, { ...SPEC, ...changes }).grant(controller.signal, new Removals()));
   /** Answers a creation and the listing that accompanies it. Returns the node's name. */
   async function created(sequence, ahead = []) {
     const [create, list] = await calls.expect("create", "getChildren");
