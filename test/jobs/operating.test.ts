@@ -73,6 +73,28 @@ test("a trigger waits for a run in progress and for a replica, but not for a res
   assert.deepEqual([runs.length, reports], [3, []]);
 });
 
+test("a trigger still runs if another client takes the job's lock just before its attempt", async (t) => {
+  const { clock, join, start, runs, reports } = createFleet();
+  const [{ locks }, other] = [await start(), await join()];
+  const oncePer = locks.oncePer.bind(locks);
+  const whileLocked = (...args) => other.locks.request("job", () => oncePer(...args));
+  const attempts = t.mock.method(locks, "oncePer", whileLocked, { times: 1 });
+  await triggerJob(locks, "job");
+  await clock.advance(10 * MINUTE);
+  assert.deepEqual([attempts.mock.callCount(), runs.length, reports], [1, 1, []]);
+});
+
+test("a job that has been forgotten does not run its earlier trigger when it returns", async () => {
+  const { clock, join, start, runs } = createFleet();
+  await (await start()).locks.close();
+  const { locks } = await join();
+  await triggerJob(locks, "job");
+  await forgetJob(locks, "job");
+  await start();
+  await clock.advance(MINUTE);
+  assert.deepEqual([runs, (await describeJob(locks, "job")).isTriggered], [[], false]);
+});
+
 test("a trigger whose failed run is cleared does not run again", async () => {
   const { clock, start, runs } = createFleet();
   const { locks } = await start({}, fail);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
+import { Removals } from "../../../src/core/lease/removals.ts";
 import { FairRequest } from "../../../src/engines/zookeeper/fair-request.ts";
 import { NodeGrant } from "../../../src/engines/zookeeper/grant.ts";
 import { indexOf, parseName, queueOf } from "../../../src/engines/zookeeper/node-name.ts";
@@ -255,7 +256,7 @@ test("a creation that fails for certain is not repeated, and an aborted one behi
       [false, false, true],
     );
     later.withdraw("too early");
-    const withdrawn = observe(later.grant());
+    const withdrawn = observe(later.grant(undefined, new Removals()));
     later.withdraw("reason");
     await (await calls.expect("create", "getChildren"))[0].answer(result);
     await calls.expect();
