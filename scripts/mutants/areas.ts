@@ -44,7 +44,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
       "core/recipes/*",
       "engines/memory/*",
       "core/operations-model",
-      "simulation/{lease-engine,recipes}",
+      "simulation/{lease-engine,recipes,record-freezes}",
       "conformance/{memory*,web-locks}",
       "engines/lease-stores",
       "thread/thread",
