@@ -62,7 +62,10 @@ export class HoldKeeper {
   /** Settles like `work`, or resolves at `untilMs` (monotonic) while it continues. Calls `onSettled` when `work` ends. */
   awaitUntil(untilMs: number, work: Promise<void>, onSettled?: (isResolved: boolean) => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const alarm = this.alarms.set(untilMs, () => void this.#letCommandsLeave(untilMs).then(resolve));
+      const alarm = this.alarms.set(untilMs, () => {
+        const isLate = this.clock.monotonicMs() > untilMs;
+        void (isLate ? letCommandsLeave() : yieldToEventLoop()).then(resolve);
+      });
       work.then(
         () => {
           alarm.cancel();
@@ -76,16 +79,6 @@ export class HoldKeeper {
         },
       );
     });
-  }
-
-  /**
-   * After a blocked event loop, a timer that was due at `dueMs` runs before the commands that wait for the end of the
-   * turn have been sent. node-redis writes them only at the end of the next turn.
-   */
-  async #letCommandsLeave(dueMs: number): Promise<void> {
-    const isLate = this.clock.monotonicMs() > dueMs;
-    await yieldToEventLoop();
-    if (isLate) await yieldToEventLoop();
   }
 
   /** Keeps the process alive until the returned function is called, which must happen once. */
@@ -113,4 +106,13 @@ export class HoldKeeper {
       if (this.holds.size > 0) this.#checkClocksLater();
     });
   }
+}
+
+/**
+ * After a blocked event loop, a time limit ends before the commands that wait for the end of the turn have been sent.
+ * node-redis writes them only at the end of the next turn.
+ */
+export async function letCommandsLeave(): Promise<void> {
+  await yieldToEventLoop();
+  await yieldToEventLoop();
 }

@@ -2,8 +2,7 @@
 import { unlessAborted } from "../../../runtime/abort.ts";
 import { systemClock, yieldToEventLoop } from "../../../runtime/clock.ts";
 import { ClosedError } from "../../../runtime/errors.ts";
-import { startTimeout } from "../../../runtime/timeouts.ts";
-import type { HoldKeeper, KeptHold } from "./hold-keeper.ts";
+import { type HoldKeeper, type KeptHold, letCommandsLeave } from "./hold-keeper.ts";
 import { Drain, type DrainRules } from "./drain.ts";
 
 const DRAINING = "this lock manager is closing and grants no more locks";
@@ -207,7 +206,8 @@ export class Lifecycle {
     // A callback that has blocked the event loop for longer must not cost the releases their time.
     const leftMs = DEFAULT_CLOSE_MS - Math.min(systemClock.monotonicMs() - startMs, DEFAULT_FINISH_MS);
     const overdue = Promise.withResolvers<void>();
-    const limit = isDefault && joined === undefined ? startTimeout(systemClock, leftMs, overdue.resolve) : undefined;
+    const giveUp = (): void => void letCommandsLeave().then(overdue.resolve);
+    const limit = isDefault && joined === undefined ? systemClock.after(leftMs, giveUp) : undefined;
     this.#state = "closed";
     this.#announceClosing(new ClosedError());
     const reason = mayWait() ? "closing" : "closed";
