@@ -119,16 +119,19 @@ export const SETTLING: readonly CaseDefinition[] = [
       const calls = {
         "an aborted request": () => abortAtOnce((signal) => locks.acquire(stage.name, { signal })),
         "an aborted attempt": () => abortAtOnce((signal) => locks.acquire(stage.name, { signal, waitMs: 0 })),
-        "a set with a busy name": () => locks.acquireAll([stage.name, busyName], { waitMs: 0 }),
       };
-      for (const [what, call] of Object.entries(calls)) {
-        for (let round = 0; round < 3; round++) {
-          await rejection(call());
-          const lock = await locks.tryAcquire(stage.name);
-          assert.ok(lock !== null, `the lock is busy after ${what}`);
-          await lock.release();
-        }
+      async function assertFree(after: string): Promise<void> {
+        const lock = await locks.tryAcquire(stage.name);
+        assert.ok(lock !== null, `the lock is busy after ${after}`);
+        await lock.release();
       }
+      for (const [what, call] of Object.entries(calls)) {
+        await rejection(call());
+        await assertFree(what);
+        await Promise.all([rejection(call()), assertFree(`${what} in the same turn`)]);
+      }
+      await rejection(locks.acquireAll([stage.name, busyName], { waitMs: 0 }));
+      await assertFree("a set with a busy name");
       await rejection(abortAtOnce((signal) => locks.acquire(busyName, { signal })));
       assert.equal(await locks.tryAcquire(busyName), null);
       await holder.release();

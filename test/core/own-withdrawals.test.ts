@@ -22,7 +22,7 @@ async function setUp(t, delaysMs) {
   return { clock, join, link, locks, cancelRequest, countRequests };
 }
 
-for (const delaysMs of [[100], [100, 2_000], [2_000, 100]]) {
+for (const delaysMs of [[100], [100, 900], [900, 100]]) {
   test(`an attempt waits for withdrawals that take ${delaysMs.join(" and ")} ms`, async (t) => {
     const { clock, locks, cancelRequest } = await setUp(t, [...delaysMs]);
     for (const _ of delaysMs) cancelRequest();
@@ -35,12 +35,12 @@ for (const delaysMs of [[100], [100, 2_000], [2_000, 100]]) {
 }
 
 test("an attempt waits for the second withdrawal after the first has ended", async (t) => {
-  const { clock, locks, cancelRequest } = await setUp(t, [100, 2_000]);
+  const { clock, locks, cancelRequest } = await setUp(t, [100, 900]);
   cancelRequest();
   cancelRequest();
   await clock.advance(100);
   const attempt = track(locks.tryAcquire("a"));
-  await clock.advance(1_900);
+  await clock.advance(800);
   assert.equal(attempt.value?.isHeld(), true);
 });
 
@@ -76,9 +76,28 @@ test("an attempt waits for the locks of a set that has failed", async (t) => {
   assert.equal(attempt.value?.isHeld(), true);
 });
 
-test("a lock with another holder is busy after one repetition, although withdrawals continue", async (t) => {
-  const { clock, join, locks, cancelRequest } = await setUp(t, [100, 1_000]);
-  await (await join()).locks.acquire("a");
+test("an attempt in a callback waits for a withdrawal that was made outside it", async (t) => {
+  const { clock, locks, cancelRequest } = await setUp(t, [100]);
+  cancelRequest();
+  const attempt = track(locks.request("outer", () => locks.tryAcquire("a")));
+  await clock.advance(100);
+  assert.equal(attempt.value?.isHeld(), true);
+});
+
+test("an exclusive attempt does not wait if another client holds the lock", async (t) => {
+  const { clock, join, locks, cancelRequest } = await setUp(t, [100]);
+  await (await join()).locks.acquire("a", { mode: "shared" });
+  cancelRequest();
+  const [writer, reader] = [track(locks.tryAcquire("a")), track(locks.tryAcquire("a", { mode: "shared" }))];
+  await clock.settle();
+  assert.deepEqual([writer, reader.status], [{ status: "resolved", value: null }, "pending"]);
+  await clock.advance(100);
+  assert.equal(reader.value?.isHeld(), true);
+});
+
+test("a held lock is busy after one repetition, although withdrawals continue", async (t) => {
+  const { clock, locks, cancelRequest } = await setUp(t, [100, 900]);
+  await locks.acquire("a");
   cancelRequest();
   const attempt = track(locks.tryAcquire("a"));
   await clock.advance(50);
@@ -88,19 +107,29 @@ test("a lock with another holder is busy after one repetition, although withdraw
 });
 
 test("a withdrawal that has ended, or one of another name, costs no repetition", async (t) => {
-  const { clock, join, locks, cancelRequest, countRequests } = await setUp(t, [100, 1_000]);
-  await (await join()).locks.acquire("a");
+  const { clock, locks, cancelRequest, countRequests } = await setUp(t, [100, 900]);
+  await locks.acquire("a");
   cancelRequest("a");
   cancelRequest("b");
   await clock.advance(100);
   assert.equal(await locks.tryAcquire("a"), null);
-  assert.equal(countRequests(), 3);
+  assert.equal(countRequests(), 4);
 });
 
-test("a withdrawal without a response ends the attempt as an outage", async (t) => {
+test("a slow withdrawal delays an attempt by a second, and is no outage", async (t) => {
   const { clock, locks, cancelRequest } = await setUp(t, [20_000]);
   cancelRequest();
   const attempt = track(locks.tryAcquire("a"));
+  await clock.advance(1_000);
+  assert.deepEqual(attempt, { status: "resolved", value: null });
+});
+
+test("the wait for a withdrawal counts toward the four seconds of an outage", async (t) => {
+  const { clock, link, locks, cancelRequest } = await setUp(t, [20_000]);
+  cancelRequest();
+  const attempt = track(locks.tryAcquire("a"));
+  await clock.settle();
+  link.latencyMs = 1e6;
   await clock.advance(4_000);
   assert.equal(attempt.status, "ENGINE_UNAVAILABLE");
   assert.match(attempt.value.message, /has not answered|stopped responding/);

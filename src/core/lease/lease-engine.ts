@@ -19,6 +19,7 @@ import type {
 } from "../contract/engine.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { asSignal, type Stop, takesStop } from "../../runtime/stop.ts";
+import { waitAtMost } from "../../runtime/timeouts.ts";
 import { TransientMap } from "../../runtime/transient.ts";
 import { GateUpkeep } from "./gate-upkeep.ts";
 import { gateFor, type LeaseConnection } from "./lease-connection.ts";
@@ -33,6 +34,8 @@ import { takeOver } from "./take-over.ts";
 
 /** How long `close` waits for pending releases. The remaining leases then expire. */
 const CLOSE_PATIENCE_MS = 2_000;
+/** How long a request that does not wait gives this client's withdrawals. A healthy store responds within that time. */
+const WITHDRAWAL_PATIENCE_MS = 1_000;
 const UNCONFIRMED_RELEASE = "the store has not confirmed an earlier release of this lock";
 
 export class LeaseEngine implements Engine {
@@ -108,13 +111,15 @@ export class LeaseEngine implements Engine {
     const { releases, withdrawals } = this.#connection;
     const earlierReleases = spec.wait ? undefined : releases.unconfirmed(spec.name);
     const earlierWithdrawals = spec.wait ? undefined : withdrawals.of(spec.name);
-    let hasAwaitedRemovals = false;
+    let hasAwaitedReleases = false;
+    let hasAwaitedWithdrawals = false;
     for (let wasQueued = false; ; wasQueued = spec.wait) {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
       // Its grant would have to be withdrawn, and other clients would find the lock busy meanwhile.
       if (!spec.wait) gateFor(this.#connection, spec)?.throwIfClosed(spec.ttlMs);
-      let outcome = await new PendingRequest(this.#connection, spec, wasQueued, signal).wait();
+      const pending = new PendingRequest(this.#connection, spec, wasQueued, signal);
+      let outcome = await pending.wait();
       if (outcome instanceof LeaseGrant && !passesGate(this.#connection, spec, outcome))
         outcome = await this.#waitAtGate(spec, outcome, asSignal(signal));
       // Its lease expired during a pause or the server lost it, so it queues again as a new request.
@@ -125,16 +130,20 @@ export class LeaseEngine implements Engine {
         continue;
       }
       if (outcome !== "busy") return outcome;
-      if (hasAwaitedRemovals) return null;
       // A release that was still in flight before this request may have failed since.
       const ownReleases = releases.unconfirmed(spec.name) ?? earlierReleases;
       const ownWithdrawals = withdrawals.of(spec.name) ?? earlierWithdrawals;
-      if (ownReleases === undefined && ownWithdrawals === undefined) return null;
-      // The lock may be busy only because of a request of this client that has ended. A failed release is an outage.
-      if (ownReleases === undefined) spec.progress?.sent();
-      else spec.progress?.failed(new EngineUnavailableError(UNCONFIRMED_RELEASE));
-      await unlessAborted(Promise.all([ownReleases, ownWithdrawals]), asSignal(signal));
-      hasAwaitedRemovals = true;
+      if (ownReleases !== undefined && !hasAwaitedReleases) {
+        // The lock may be busy only because an outage has delayed this client's release.
+        spec.progress?.failed(new EngineUnavailableError(UNCONFIRMED_RELEASE));
+        await unlessAborted(ownReleases, asSignal(signal));
+        hasAwaitedReleases = true;
+      } else if (ownWithdrawals !== undefined && !hasAwaitedWithdrawals && !pending.conflictsWithOtherClient) {
+        // Or only because of a request that this client has cancelled.
+        spec.progress?.sent();
+        await unlessAborted(waitAtMost(this.clock, WITHDRAWAL_PATIENCE_MS, ownWithdrawals), asSignal(signal));
+        hasAwaitedWithdrawals = true;
+      } else return null;
     }
   }
 

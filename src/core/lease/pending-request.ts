@@ -8,6 +8,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
 import type { Stop } from "../../runtime/stop.ts";
 import { endEpisode, isRetryable, temporaryConditionOf, warnOfRetry } from "../../runtime/temporary-condition.ts";
+import { labelled } from "../contract/client-label.ts";
 import type { Client, Lease, RequestSpec } from "../contract/engine.ts";
 import {
   isFresh,
@@ -134,6 +135,13 @@ export class PendingRequest implements Delivery {
 
   get state(): State {
     return this.#state;
+  }
+
+  /** Whether the holder that the store has named belongs to another client, and is enough to keep this request out. */
+  get conflictsWithOtherClient(): boolean {
+    const { client, mode } = this.spec;
+    if (mode !== "exclusive" || this.#holder === undefined) return false;
+    return labelled(this.#holder).clientId !== labelled(client).clientId;
   }
 
   /** Sends the request and waits for the outcome. Rejects with the signal's reason or a permanent engine error. */

@@ -162,7 +162,8 @@ export class RedlockEngine implements Engine {
         await unlessAborted(this.inspect(spec.name), signal);
       // This refusal needs no I/O, so a caller that retries in a loop would keep the waiters and renewals from running.
       await new Promise<void>((resolve) => setImmediate(resolve));
-      return null;
+      // The waiters may have been aborted in the same turn.
+      if (this.#localQueues.has(spec.name)) return null;
     }
     const ending = spec.isInner === true ? this.#closing.signal : this.#withdrawing.signal;
     ending.throwIfAborted();

@@ -104,9 +104,11 @@ export class Acquisition {
   async once(): Promise<RedlockGrant | null> {
     // A vote can overtake a release that is sent again after NOSCRIPT.
     this.#cleanup = this.#parts.releasing.of(this.#spec.name) ?? this.#parts.abandoned.of(this.#spec.name);
-    for (;;) {
+    for (let isFirst = true; ; isFirst = false) {
       const outcome = await this.#attempt(false);
       if (outcome instanceof RedlockGrant) return outcome;
+      // An attempt that was aborted in the same turn is recorded only after this one has begun.
+      if (isFirst) this.#cleanup ??= this.#parts.abandoned.of(this.#spec.name);
       if (outcome.state === "silent") {
         await this.#afterSilence(outcome);
       } else if (this.#cleanup !== undefined) {

@@ -332,8 +332,7 @@ test("a caller that has left publishes no wait, and equal timeouts do not replac
     await clock.settle();
     link.calls.length = 0;
     for (const each of stops) await (each.abort(), clock.settle());
-    // The one new owner makes an attempt, repeats it after its predecessor's withdrawal, and then waits.
-    assert.equal(link.calls.filter(([operation]) => operation === "request").length, 3);
+    assert.equal(link.calls.filter(([operation]) => operation === "request").length, 2);
   }
 });
 
