@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { MongodbBackend } from "../../../src/engines/mongodb/backend.ts";
 import { Connection } from "../../../src/engines/mongodb/connection.ts";
 import { Documents } from "../../../src/engines/mongodb/documents.ts";
+import { judgeRouter } from "../../../src/engines/mongodb/schema.ts";
 import { Wakeups } from "../../../src/engines/mongodb/wakeups.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { observe, ScriptedCalls } from "../../core/scripted-calls.ts";
@@ -134,7 +135,16 @@ test("a listing confirms the primary first, and neither it nor a poll reads bodi
   assert.deepEqual(backend.traits, { engine: "mongodb", survivesRestart: true, survivesFailover: false });
 });
 
-test("connecting warns of each risk, and disconnects if it is abandoned", async (t) => {
+test("connecting refuses a router", async (t) => {
+  const { calls, backend } = backendOf(t);
+  t.mock.method(Connection.prototype, "db", async () => ({ client: { options: {} } }));
+  backend.prepare = async (_, hello) => judgeRouter(hello);
+  const refused = assert.rejects(backend.open("id"), { code: "CONFIG", message: /accept=routers/ });
+  await calls.answer("hello", { maxWireVersion: 13, isWritablePrimary: true, msg: "isdbgrid" });
+  await refused;
+});
+
+test("connecting warns of an old driver, and disconnects if it is abandoned", async (t) => {
   const { calls, backend } = backendOf(t);
   const { mock } = t.mock.method(process, "emitWarning", () => {});
   t.mock.method(Connection.prototype, "db", async () => ({ client: { options: {} } }));
@@ -144,13 +154,10 @@ test("connecting warns of each risk, and disconnects if it is abandoned", async 
   const controller = new AbortController();
   void backend.open("id", controller.signal);
   await calls.answer("hello", { maxWireVersion: 13, isWritablePrimary: true });
-  await calls.answer(
-    "prepare",
-    ["driver", "router"].map((subject) => ({ subject, verdict: "unsafe", found: subject })),
-  );
+  await calls.answer("prepare", [{ subject: "driver", verdict: "unsafe", found: "old" }]);
   assert.deepEqual(
     mock.calls.map((call) => call.arguments[1].code),
-    ["HOLDFAST_UNSAFE_SERVER", "HOLDFAST_UNSAFE_SERVER"],
+    ["HOLDFAST_UNSAFE_SERVER"],
   );
   controller.abort();
   await calls.expect("close");
