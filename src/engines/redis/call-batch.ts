@@ -10,6 +10,7 @@ export interface Call {
   readonly requestId: string;
   /** The rest of the script's argument; see `ArgumentEncoder`. */
   readonly terms: string;
+  readonly isSteal: boolean;
   /** Only for a request. */
   readonly delivery: Delivery | undefined;
 }

@@ -46,6 +46,11 @@ interface Opened {
   readonly encoder: ArgumentEncoder;
 }
 
+/** Wraps the answer to a request's second command, so that the calls behind the first one do not wait for it. */
+interface Resent {
+  readonly resent: Promise<Answer>;
+}
+
 const HOLDER_RENEWAL: RunOptions = { isReplicated: true, background: true, priority: PRIORITY.urgent };
 const WAITER_RENEWAL: RunOptions = { ...HOLDER_RENEWAL, priority: PRIORITY.high };
 /** The share of a lease for which the renewals on healthy Cluster nodes wait for a slow node. */
@@ -130,21 +135,27 @@ export class RedisStore implements LeaseStore {
     const key = this.#key(request.name);
     const policyCheck = this.#protection?.check(key);
     const seal = this.#recovery?.sealOf(key) ?? [];
-    const answered = this.#request(request, key, delivery).then(
-      (answer) => answer ?? this.#requestAfterFlush(request, delivery, seal),
+    const whenClosed = (): Resent => ({ resent: this.#requestWhenOpen(request, delivery, seal) });
+    const answered = this.#request(request, key, delivery, whenClosed).then((answer) =>
+      "resent" in answer ? answer.resent : answer,
     );
     // Both share a round trip. The engine withdraws a request that is rejected.
     return policyCheck === undefined ? answered : Promise.all([answered, policyCheck]).then(([answer]) => answer);
   }
 
-  /** Resolves to undefined if the server has been flushed. */
-  #request(request: LeaseRequest, key: string, delivery: Delivery | undefined): Promise<Answer | undefined> {
+  /** Resolves to the result of `whenClosed` if the recovery marker refuses the request, as after a flush. */
+  #request<T>(
+    request: LeaseRequest,
+    key: string,
+    delivery: Delivery | undefined,
+    whenClosed: () => T,
+  ): Promise<Answer | T> {
     const { name, requestId } = request;
     const { runner, order, wakeups, encoder } = this.#open;
     wakeups.markIfSilent();
-    const call = { key, requestId, terms: encoder.requestTerms(request), delivery };
-    const answered = order.request(name, call, request.wait && !request.steal, (reply) => {
-      if (reply === CLOSED) return undefined;
+    const call = { key, requestId, terms: encoder.requestTerms(request), isSteal: request.steal, delivery };
+    const answered = order.request<Answer | T>(name, call, request.wait && !request.steal, (reply) => {
+      if (reply === CLOSED) return whenClosed();
       if (request.minHoldMs > 0) runner.cleanup?.sweepAfter(request.minHoldMs);
       if (reply !== UNCONFIRMED) return this.#answerTo(request, reply);
       // A withdrawn steal cannot be retried. The engine withdraws it after the last attempt.
@@ -155,15 +166,15 @@ export class RedisStore implements LeaseStore {
     return answered;
   }
 
-  async #requestAfterFlush(
-    request: LeaseRequest,
-    delivery: Delivery | undefined,
-    seal: readonly string[],
-  ): Promise<Answer> {
-    await this.#recovery?.reopened(request.name, seal);
+  #requestWhenOpen(request: LeaseRequest, delivery: Delivery | undefined, seal: readonly string[]): Promise<Answer> {
+    const reopened = async (): Promise<void> => await this.#recovery?.reopened(request.name, seal);
+    return this.#open.order.resendWhenOpen(request.name, reopened, () => this.#resend(request, delivery));
+  }
+
+  async #resend(request: LeaseRequest, delivery: Delivery | undefined): Promise<Answer> {
     // The roll call has replaced this request with a new one.
     if (this.#open.events.requests?.has(request.requestId) === false) return { state: "gone", reason: "expired" };
-    const answer = await this.#request(request, this.#key(request.name), delivery);
+    const answer = await this.#request(request, this.#key(request.name), delivery, () => undefined);
     if (answer !== undefined) return answer;
     throw new EngineUnavailableError("Redis: the recovery marker is missing again. Check what deletes or evicts keys.");
   }
@@ -372,7 +383,7 @@ export class RedisStore implements LeaseStore {
     this.#successors.remove(name, requestId);
     const successor = this.#successors.toRenew(name);
     const terms = encoder.releaseTerms(removal, successor);
-    const call = { key: this.#key(name), requestId, terms, delivery: undefined };
+    const call = { key: this.#key(name), requestId, terms, isSteal: false, delivery: undefined };
     if (successor === undefined) return order.release(name, call);
     const lease = { from: instant(this.#options.clock), ttlMs: successor.ttlMs };
     return order.release(name, call, (answer) => {

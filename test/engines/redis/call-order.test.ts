@@ -1,10 +1,12 @@
 /** Calls on one name keep their order when the server refuses an earlier one and the client sends it again. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
 import { EngineUnavailableError } from "../../../src/index.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import { routedTo } from "./recovery-stage.ts";
 import { startRelay } from "./relay.ts";
 import {
   eventually,
@@ -86,6 +88,60 @@ test("a request that a Cluster has refused is not overtaken", async (t) => {
   await clock.advance(150);
   assert.deepEqual([(await first).state, (await second).state], ["held", "pending"]);
 });
+
+/** Makes `count` calls, either at once or each in its own turn of the event loop. */
+async function callInOrder(count, isSpread, call) {
+  const calls: Promise<unknown>[] = [];
+  for (let n = 0; n < count; n++) {
+    calls.push(call(n));
+    if (isSpread) await nextTurn();
+  }
+  await Promise.all(calls);
+  return [...calls.keys()];
+}
+
+test(
+  "the first requests after a flush are granted in order",
+  incident(async (t) => {
+    const redis = await server(t);
+    const locks = await locksOn(t, redis.url);
+    for (const isSpread of [false, true]) {
+      await locks.request("name", () => {});
+      await redis.command("FLUSHDB");
+      const order = [];
+      const numbers = await callInOrder(120, isSpread, (n) => locks.request("name", () => void order.push(n)));
+      assert.deepEqual(order, numbers);
+    }
+  }),
+);
+
+test("the first requests after the flush of a Cluster are queued in order", async (t) => {
+  const node = await oneNodeCluster(t);
+  const store = await storeOn(t, `redis+cluster://${REDIS_AUTH}127.0.0.1:${node.port}`);
+  await store.request(requestFor("load the script", "0"));
+  await node.command("FLUSHDB");
+  const numbers = await callInOrder(120, true, (n) => store.request(requestFor("name", `${n}`, { value: `${n}` })));
+  const queued = (await store.inspect("name")).map(({ value }) => Number(value));
+  assert.deepEqual(queued, numbers);
+});
+
+test(
+  "a steal does not share the failure of a request that waits for a roll call",
+  incident(async (t) => {
+    const redis = await server(t);
+    const [holder, store] = [await routedTo(t, redis), await storeOn(t, redis.url)];
+    await holder.locks.acquire("other");
+    holder.route.set({ toClient: "stall" });
+    await redis.command("FLUSHDB");
+    const [waiter, steal] = await Promise.allSettled([
+      store.request(requestFor("name", "waiter")),
+      store.request(requestFor("name", "steal", { steal: true })),
+    ]);
+    holder.route.set({ toClient: "pass" });
+    assert.match(waiter.reason.message, /lost locks in a flush/);
+    assert.equal(steal.value?.state, "held");
+  }),
+);
 
 test("requests that wait for an earlier one share commands, and a release does not wait", async (t) => {
   const redis = await server(t);
