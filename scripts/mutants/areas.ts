@@ -116,7 +116,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
   },
   redis: {
     sources: [
-      "engines/redis/{arguments,call-batch,call-order,replies,script-runner,store}.ts",
+      "engines/redis/{arguments,call-batch,call-order,refused-requests,replies,script-runner,store}.ts",
       "engines/redis/scripts/{evict,request,renew,release,take-over,queue/*}.lua",
     ],
     tests: [

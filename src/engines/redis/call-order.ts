@@ -1,12 +1,13 @@
 /**
  * Sends requests and releases. Those of one turn of the event loop share commands, and the calls on one name stay in
- * order. Pipelining does not ensure that: a command that the server refuses with NOSCRIPT, a redirection or `CLOSED` is
- * sent again, and the one behind it may have succeeded by then. See internals/design/redis.md.
+ * order. Pipelining does not ensure that: a command that the server refuses with NOSCRIPT or a redirection is sent
+ * again, and the one behind it may have succeeded by then. See internals/design/redis.md.
  */
 import { nextTick, yieldToEventLoop } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { TransientMap } from "../../runtime/transient.ts";
 import { type Call, CallBatch, type CallKind } from "./call-batch.ts";
+import type { RefusedRequests } from "./refused-requests.ts";
 import { CLOSED } from "./replies.ts";
 import { MAX_ITEMS, type ScriptRunner } from "./script-runner.ts";
 
@@ -23,7 +24,6 @@ type Reader<T> = (answer: unknown) => T | Promise<T>;
 /** Requests for one name that wait for earlier calls, and then share one command. */
 interface Group {
   readonly calls: Call[];
-  readonly areSteals: boolean;
   readonly earlier: Set<Promise<unknown>>;
   readonly answers: Promise<readonly unknown[]>;
 }
@@ -39,22 +39,16 @@ interface Unanswered {
   batch: CallBatch | undefined;
 }
 
-/** A request whose answer was `CLOSED`. */
-interface Refused {
-  readonly resend: () => void;
-  readonly fail: (error: unknown) => void;
-}
-
 export class CallOrder {
   readonly #runner: ScriptRunner;
+  readonly #refused: RefusedRequests;
   readonly #unsent: Record<CallKind, CallBatch | undefined> = { request: undefined, release: undefined };
   /** By name and not by key: a key is a new string in every call, which would have to be hashed again. */
   readonly #names = new TransientMap<string, Unanswered>();
-  /** By name, in the order of the calls. */
-  readonly #refused = new Map<string, Refused[]>();
 
-  constructor(runner: ScriptRunner) {
+  constructor(runner: ScriptRunner, refused: RefusedRequests) {
     this.#runner = runner;
+    this.#refused = refused;
   }
 
   /**
@@ -64,25 +58,11 @@ export class CallOrder {
   request<T>(name: string, call: Call, queues: boolean, read: Reader<T>): Promise<T> {
     const unanswered = this.#unansweredOn(name);
     const removals = queues ? undefined : unanswered.removals;
-    if (unanswered.requests !== undefined || removals !== undefined || this.#refused.has(name))
+    if (unanswered.requests !== undefined || removals !== undefined)
       return this.#addToGroup(unanswered, call, removals, read);
     const answered = this.#addToBatch("request", unanswered, call, read);
     unanswered.requests = answered;
     return answered;
-  }
-
-  /**
-   * For the reader of a `CLOSED` answer, which must not wait for the result: a roll call waits for the readers. Runs
-   * `resend` after `reopened`. Until then, the later requests for the name are answered with `CLOSED` instead of being
-   * sent, unless they steal, and share this wait.
-   */
-  resendWhenOpen<T>(name: string, reopened: () => Promise<void>, resend: () => Promise<T>): Promise<T> {
-    const { promise, resolve, reject } = Promise.withResolvers<T>();
-    const refused = this.#refused.get(name) ?? [];
-    refused.push({ resend: () => resolve(resend()), fail: reject });
-    this.#refused.set(name, refused);
-    if (refused.length === 1) void this.#resendAll(name, refused, reopened);
-    return promise;
   }
 
   /** Sends a release or withdrawal. It never waits for earlier calls, because that would delay the handoff. */
@@ -164,15 +144,14 @@ export class CallOrder {
   }
 
   #addToGroup<T>(unanswered: Unanswered, call: Call, removals: Unanswered["removals"], read: Reader<T>): Promise<T> {
-    const joined = unanswered.group?.areSteals === call.isSteal ? unanswered.group : undefined;
-    const group = joined ?? this.#openGroup(unanswered, call.isSteal);
+    const group = unanswered.group ?? this.#openGroup(unanswered);
     if (removals !== undefined) group.earlier.add(removals);
     const index = group.calls.push(call) - 1;
     if (group.calls.length === MAX_ITEMS) unanswered.group = undefined;
     return group.answers.then((answers) => read(answers[index]));
   }
 
-  #openGroup(unanswered: Unanswered, areSteals: boolean): Group {
+  #openGroup(unanswered: Unanswered): Group {
     const calls: Call[] = [];
     const earlier = new Set([unanswered.requests ?? Promise.resolve()]);
     const send = async (): Promise<readonly unknown[]> => {
@@ -181,7 +160,7 @@ export class CallOrder {
       } finally {
         if (unanswered.group?.calls === calls) unanswered.group = undefined;
       }
-      if (!areSteals && this.#refused.has(unanswered.name)) return calls.map(() => CLOSED);
+      if (this.#refused.has(unanswered.name)) return await this.#sendOnlySteals(unanswered, calls);
       // A single request has no order to keep, so it can share a command with other names.
       if (calls.length === 1) return await this.#addToBatch("request", unanswered, calls[0] as Call, (one) => [one]);
       this.flush();
@@ -190,25 +169,19 @@ export class CallOrder {
       batch.send();
       return (await batch.answers).map(unlessError);
     };
-    const group = { calls, areSteals, earlier, answers: send() };
+    const group = { calls, earlier, answers: send() };
     unanswered.group = group;
     unanswered.requests = group.answers;
     this.#forgetWhenSettled(unanswered, group.answers);
     return group;
   }
 
-  async #resendAll(name: string, refused: readonly Refused[], reopened: () => Promise<void>): Promise<void> {
-    try {
-      await reopened();
-    } catch (error) {
-      this.#refused.delete(name);
-      for (const { fail } of refused) fail(error);
-      return;
-    }
-    // A request that still waits for an earlier call must join the others, or it would be sent before them.
-    for (let calls = this.settled([name]); calls !== undefined; calls = this.settled([name])) await calls;
-    this.#refused.delete(name);
-    for (const { resend } of refused) resend();
+  /** Answers as a closed marker would. The real one may be open by now, and let these calls pass a refused request. */
+  #sendOnlySteals(unanswered: Unanswered, calls: readonly Call[]): Promise<unknown[]> {
+    const answers = calls.map((call) =>
+      call.isSteal ? this.#addToBatch("request", unanswered, call, (answer) => answer) : Promise.resolve(CLOSED),
+    );
+    return Promise.all(answers);
   }
 
   #unansweredOn(name: string): Unanswered {

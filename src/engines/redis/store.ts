@@ -31,6 +31,7 @@ import { ClusterRecovery } from "./recovery/cluster.ts";
 import type { Recovery } from "./recovery/recovery.ts";
 import { Restorer } from "./recovery/restorer.ts";
 import { ServerRecovery } from "./recovery/server.ts";
+import { RefusedRequests } from "./refused-requests.ts";
 import { CLOSED, successorToken, toAnswer, toQueue } from "./replies.ts";
 import { type RunOptions, type ScriptName, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { checkConnection, checkMasters, refuseReplica, type ServerCheck } from "./server-check.ts";
@@ -62,6 +63,7 @@ export class RedisStore implements LeaseStore {
   readonly reportsDelivery: boolean = true;
   readonly #options: RedisStoreOptions;
   readonly #successors = new Successors();
+  readonly #refused = new RefusedRequests();
   #redis: RedisClient | undefined;
   #opened: Opened | undefined;
   #protection: EvictionProtection | undefined;
@@ -134,13 +136,29 @@ export class RedisStore implements LeaseStore {
     this.gateOf(request.name)?.prefetch();
     const key = this.#key(request.name);
     const policyCheck = this.#protection?.check(key);
-    const seal = this.#recovery?.sealOf(key) ?? [];
-    const whenClosed = (): Resent => ({ resent: this.#requestWhenOpen(request, delivery, seal) });
-    const answered = this.#request(request, key, delivery, whenClosed).then((answer) =>
-      "resent" in answer ? answer.resent : answer,
-    );
+    const resend = (): Promise<Answer> => this.#resend(request, key, delivery);
+    const following = request.steal ? undefined : this.#refused.follow(request.name, resend);
+    const answered = following ?? this.#requestOrResend(request, key, delivery, resend);
     // Both share a round trip. The engine withdraws a request that is rejected.
     return policyCheck === undefined ? answered : Promise.all([answered, policyCheck]).then(([answer]) => answer);
+  }
+
+  #requestOrResend(
+    request: LeaseRequest,
+    key: string,
+    delivery: Delivery | undefined,
+    resend: () => Promise<Answer>,
+  ): Promise<Answer> {
+    const { name } = request;
+    const seal = this.#recovery?.sealOf(key) ?? [];
+    const whenClosed = (): Resent => {
+      const untilOpen = (): Promise<unknown> =>
+        Promise.all([this.#recovery?.reopened(name, seal), this.#open.order.settled([name])]);
+      return { resent: this.#refused.add(name, resend, untilOpen) };
+    };
+    return this.#request(request, key, delivery, whenClosed).then((answer) =>
+      "resent" in answer ? answer.resent : answer,
+    );
   }
 
   /** Resolves to the result of `whenClosed` if the recovery marker refuses the request, as after a flush. */
@@ -166,15 +184,10 @@ export class RedisStore implements LeaseStore {
     return answered;
   }
 
-  #requestWhenOpen(request: LeaseRequest, delivery: Delivery | undefined, seal: readonly string[]): Promise<Answer> {
-    const reopened = async (): Promise<void> => await this.#recovery?.reopened(request.name, seal);
-    return this.#open.order.resendWhenOpen(request.name, reopened, () => this.#resend(request, delivery));
-  }
-
-  async #resend(request: LeaseRequest, delivery: Delivery | undefined): Promise<Answer> {
+  async #resend(request: LeaseRequest, key: string, delivery: Delivery | undefined): Promise<Answer> {
     // The roll call has replaced this request with a new one.
     if (this.#open.events.requests?.has(request.requestId) === false) return { state: "gone", reason: "expired" };
-    const answer = await this.#request(request, this.#key(request.name), delivery, () => undefined);
+    const answer = await this.#request(request, key, delivery, () => undefined);
     if (answer !== undefined) return answer;
     throw new EngineUnavailableError("Redis: the recovery marker is missing again. Check what deletes or evicts keys.");
   }
@@ -338,7 +351,7 @@ export class RedisStore implements LeaseStore {
     await recovered.finally(() => alive.cancel());
     // Only now, because leaving a roll call unanswered would close the server for the other clients.
     if (refusal !== undefined) throw new ConfigError(refusal);
-    const order = new CallOrder(runner);
+    const order = new CallOrder(runner, this.#refused);
     return { redis, events, runner, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
   }
 

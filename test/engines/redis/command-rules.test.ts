@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { RedisReplyError } from "../../../src/clients/redis/index.ts";
 import { CallOrder } from "../../../src/engines/redis/call-order.ts";
-import { CLOSED } from "../../../src/engines/redis/replies.ts";
+import { RefusedRequests } from "../../../src/engines/redis/refused-requests.ts";
 import { ScriptRunner, UNCONFIRMED } from "../../../src/engines/redis/script-runner.ts";
 import { EngineUnavailableError } from "../../../src/runtime/errors.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
@@ -30,7 +30,7 @@ function stage({ minReplicas = 0, cluster = false, mayBeProxy = false } = {}) {
     { isSharded: cluster, mayBeProxy: () => mayBeProxy, sealOf: () => [] },
     () => "canary",
   );
-  const order = new CallOrder(runner, () => {});
+  const order = new CallOrder(runner, new RefusedRequests());
   const request = (name, queues = true) => observe(order.request(name, item(name), queues, (answer) => answer));
   return { clock, calls, runner, order, request };
 }
@@ -180,64 +180,6 @@ test("a name is settled only when all its calls are, and a refused request does 
   const settled = observe(order.settled(["other", "a"]));
   await calls.answer("run", "x");
   assert.deepEqual([outcomes[0].error.name, outcomes[1].value, settled.state], ["ConfigError", "x", "fulfilled"]);
-});
-
-/** Requests for the name "a" that are sent again after `CLOSED`, as the store does it. */
-function closedStage() {
-  const { calls, order } = stage();
-  const send = (id, read) =>
-    order.request("a", { ...item("a"), requestId: id, isSteal: id === "steal" }, id !== "try", read);
-  const resendLater = (id) => order.resendWhenOpen("a", calls.method("reopened"), () => send(id, String));
-  const request = (id) =>
-    observe(send(id, (answer) => ({ final: answer === CLOSED ? resendLater(id) : answer })).then(({ final }) => final));
-  const idsOfNext = async (reply) => (await calls.answer("run", reply))[2].slice(0, -1);
-  return { calls, order, request, idsOfNext };
-}
-
-test("only a steal passes a request that waits for the marker, and a roll call does not wait for it", async () => {
-  const { calls, order, request, idsOfNext } = closedStage();
-  const outcomes = ["1", "2", "steal", "3"].map(request);
-  assert.deepEqual(await idsOfNext(CLOSED), ["1"]);
-  const [reopened, steal] = await calls.expect("reopened", "run");
-  await steal.answer("s");
-  assert.equal(order.settled(), undefined);
-  outcomes.push(request("4"));
-  await calls.expect();
-  await reopened.answer();
-  assert.deepEqual([await idsOfNext("x"), await idsOfNext(["x", "x", "x"])], [["1"], ["2", "3", "4"]]);
-  assert.deepEqual(
-    outcomes.map(({ value }) => value),
-    ["x", "x", "s", "x", "x"],
-  );
-  request("5");
-  assert.deepEqual(await idsOfNext("x"), ["5"]);
-});
-
-test("a request that waits for a release when the marker opens follows the refused one", async () => {
-  const { calls, order, request, idsOfNext } = closedStage();
-  request("1");
-  await calls.answer("run", CLOSED);
-  void order.release("a", item("a"));
-  const [reopened, first] = await calls.expect("reopened", "run");
-  await reopened.answer();
-  void order.release("a", item("a"));
-  request("try");
-  const [second] = await calls.expect("run");
-  await first.answer(0);
-  await calls.expect();
-  await second.answer(0);
-  assert.deepEqual([await idsOfNext("x"), await idsOfNext("b")], [["1"], ["try"]]);
-});
-
-test("requests that wait for the marker fail together, and the next one is sent", async () => {
-  const { calls, request, idsOfNext } = closedStage();
-  const outcomes = ["1", "2"].map(request);
-  const error = new EngineUnavailableError("closed");
-  await calls.answer("run", CLOSED);
-  await calls.answer("reopened", error);
-  for (const outcome of outcomes) assert.equal(outcome.error, error);
-  request("3");
-  assert.deepEqual(await idsOfNext("x"), ["3"]);
 });
 
 test("a protected key is listed by its script, or on shards by the client before a request and after any call", async () => {

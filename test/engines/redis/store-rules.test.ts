@@ -9,7 +9,8 @@ import { ArgumentEncoder, NO_LIMIT } from "../../../src/engines/redis/arguments.
 import { CallOrder } from "../../../src/engines/redis/call-order.ts";
 import { EvictionProtection } from "../../../src/engines/redis/eviction-protection.ts";
 import { resolveOptions } from "../../../src/engines/redis/options.ts";
-import { readAnswers, REPLIES, toAnswer, toQueue } from "../../../src/engines/redis/replies.ts";
+import { ServerRecovery } from "../../../src/engines/redis/recovery/server.ts";
+import { CLOSED, readAnswers, REPLIES, toAnswer, toQueue } from "../../../src/engines/redis/replies.ts";
 import { ScriptRunner } from "../../../src/engines/redis/script-runner.ts";
 import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { Wakeups } from "../../../src/engines/redis/wakeups.ts";
@@ -189,6 +190,70 @@ test("only a request that queues may overtake a release, and each one listens fo
     await (early?.answer("x") ?? calls.answer("run", "x"));
   }
   assert.equal(mock.callCount(), 4);
+});
+
+/** Requests for one name. The ids "steal" and "try" also select the manner. */
+async function markerStage(t) {
+  const { calls, store, events } = await stage(t);
+  t.mock.method(ServerRecovery.prototype, "reopened", calls.method("reopened"));
+  function request(requestId) {
+    events.requests.add(requestId);
+    return observe(store.request({ ...REQUEST, requestId, steal: requestId === "steal", wait: requestId !== "try" }));
+  }
+  /** Answers the next command, and returns the ids of its requests. */
+  async function nextIds(reply) {
+    const [, , args] = await calls.answer("run", reply);
+    return args.slice(0, -1).map((arg) => arg.split("\0")[0]);
+  }
+  return { calls, store, request, nextIds };
+}
+
+test("only a steal passes a request that waits for the marker", async (t) => {
+  const { calls, request, nextIds } = await markerStage(t);
+  const outcomes = ["1", "2", "steal", "3"].map(request);
+  await calls.answer("run", CLOSED);
+  const [reopened, steal] = await calls.expect("reopened", "run");
+  outcomes.push(request("4"));
+  await steal.answer("s");
+  outcomes.push(request("steal"), request("5"));
+  assert.deepEqual(await nextIds("s"), ["steal"]);
+  await reopened.answer();
+  assert.deepEqual([await nextIds("x"), await nextIds(Array(4).fill("x"))], [["1"], ["2", "3", "4", "5"]]);
+  assert.deepEqual(
+    outcomes.map(({ value }) => value.reason === "stolen"),
+    [false, false, true, false, false, true, false],
+  );
+  request("6");
+  assert.deepEqual(await nextIds("x"), ["6"]);
+});
+
+test("a refused request waits for the calls before its refusal, and for no later release", async (t) => {
+  const { calls, store, request, nextIds } = await markerStage(t);
+  request("1");
+  void store.release("x", "before");
+  request("try");
+  const [first, before] = await calls.expect("run", "run");
+  await first.answer(CLOSED);
+  await calls.answer("reopened");
+  request("2");
+  void store.release("x", "after");
+  const [after] = await calls.expect("run");
+  await before.answer(0);
+  assert.deepEqual(await nextIds("x"), ["1"]);
+  await after.answer(0);
+  assert.deepEqual(await nextIds(["b", "x"]), ["try", "2"]);
+});
+
+test("requests that wait for the marker fail together, and the next one is sent", async (t) => {
+  const { calls, request, nextIds } = await markerStage(t);
+  const outcomes = ["1", "2"].map(request);
+  const error = new EngineUnavailableError("closed");
+  await calls.answer("run", CLOSED);
+  outcomes.push(request("3"));
+  await calls.answer("reopened", error);
+  for (const outcome of outcomes) assert.equal(outcome.error, error);
+  request("4");
+  assert.deepEqual(await nextIds("x"), ["4"]);
 });
 
 test("only a minimum hold schedules a sweep", async (t) => {
