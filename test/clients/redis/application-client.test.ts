@@ -116,7 +116,7 @@ describe("connect refuses", () => {
       await client.select(3);
       await assert.rejects(connect(redis({ client })), {
         code: "CONFIG",
-        message: new RegExp(`127.0.0.1:${server.port} has selected a database.*as an option.*CLIENT INFO`),
+        message: new RegExp(`127.0.0.1:${server.port} has selected a database.*as an option.*CLIENT INFO.*failover`),
       });
     });
   }

@@ -117,7 +117,8 @@ export class SelectedDatabase {
     }
     throw new ConfigError(
       `the client of ${address} has selected a database that Holdfast cannot determine. ` +
-        `Pass the database as an option of the client and allow SET and DEL on ${prefix}*, or allow CLIENT INFO.`,
+        `Pass the database as an option of the client and allow SET and DEL on ${prefix}*, or allow CLIENT INFO. ` +
+        "After a failover or a flush at this moment, try again.",
     );
   }
 
