@@ -93,7 +93,7 @@ export class SimulatedRedis {
     const [verb = ""] = words;
     if (verb === "info") return this.#info();
     if (verb === "config") return ["appendfsync", "always"];
-    if (verb === "client") return `id=1 db=${database}`;
+    if (verb === "client") return `id=1 db=${database} sub=0`;
     if (verb === "ping") return "PONG";
     const { reply, error, messages } = this.#evaluate(words, database);
     if (messages.some(isRollCall)) this.#recordRollCall();
