@@ -1,8 +1,8 @@
-/** Measures the capacity that docs/engines/dynamodb.md states, and checks a fleet with the previous release. */
+/** Measures the capacity that docs/engines/dynamodb.md states, and checks holders while their item is throttled. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { buildRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import { buildRelease } from "../../scripts/releases.ts";
 import { DYNAMODB, DYNAMODB_ROUND_TRIP_MS, Fleet } from "./fleet.ts";
 
 process.removeAllListeners("warning");
@@ -72,13 +72,16 @@ test("a holder outlasts the writes of 100 processes that keep joining and giving
   assert.deepEqual([codes, fleet.failures], [new Set(["LOCK_TIMEOUT", "ENGINE_UNAVAILABLE"]), []]);
 });
 
-test(`a holder outlasts the polls of 250 waiters of ${PREVIOUS_RELEASE}`, async () => {
-  const root = pathToFileURL(await buildRelease(PREVIOUS_RELEASE)).href;
-  const previous = {
+/** Its waiters exceed the read capacity of an item, which those of later releases do not. */
+const UNPACED_RELEASE = "c58d52a";
+
+test(`a holder outlasts the polls of 250 waiters of ${UNPACED_RELEASE}`, async () => {
+  const root = pathToFileURL(await buildRelease(UNPACED_RELEASE)).href;
+  const library = {
     ...(await import(`${root}/dist/index.js`)),
     ...(await import(`${root}/dist/engines/dynamodb/index.js`)),
   };
-  const fleet = await queueOf(250, 10_000, () => previous);
+  const fleet = await queueOf(250, 10_000, () => library);
   assert.ok(fleet.server.usage.throttled > 0);
   assert.ok(fleet.granted[0].lock.isHeld());
 });
