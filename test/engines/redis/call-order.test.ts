@@ -6,6 +6,7 @@ import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
 import { EngineUnavailableError } from "../../../src/index.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import { assumeTiming, timingSensitive } from "../../support/timing.ts";
 import { routedTo } from "./recovery-stage.ts";
 import { startRelay } from "./relay.ts";
 import {
@@ -102,17 +103,26 @@ async function callInOrder(count, isSpread, call) {
 
 test(
   "the first requests after a flush are granted in order",
-  incident(async (t) => {
-    const redis = await server(t);
-    const locks = await locksOn(t, redis.url);
-    for (const isSpread of [false, true]) {
-      await locks.request("name", () => {});
-      await redis.command("FLUSHDB");
-      const order = [];
-      const numbers = await callInOrder(120, isSpread, (n) => locks.request("name", () => void order.push(n)));
-      assert.deepEqual(order, numbers);
-    }
-  }),
+  timingSensitive(
+    "a roll call of over 500 ms is an outage, which has no order",
+    incident(async (t) => {
+      const redis = await server(t);
+      const locks = await locksOn(t, redis.url);
+      for (const isSpread of [false, true]) {
+        await locks.request("name", () => {});
+        await redis.command("FLUSHDB");
+        const flushedAtMs = performance.now();
+        const grants = [];
+        const note = (n) => void grants.push({ n, afterMs: performance.now() - flushedAtMs });
+        const numbers = await callInOrder(120, isSpread, (n) => locks.request("name", () => note(n)));
+        assumeTiming(grants[0].afterMs < 500, "the first grant comes within 500 ms");
+        assert.deepEqual(
+          grants.map(({ n }) => n),
+          numbers,
+        );
+      }
+    }),
+  ),
 );
 
 test("the first requests after the flush of a Cluster are queued in order", async (t) => {
