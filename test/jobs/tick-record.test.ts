@@ -308,7 +308,8 @@ test("a tick that was missed before a pause is reported instead of caught up", a
   assert.deepEqual([runs, errors.map(({ code }) => code)], [[], ["MISSED_TICK"]]);
 });
 
-test("a tick reaches its callback or onError, at whichever step a shutdown meets it", async () => {
+test("a tick reaches its callback, or onError and the history, at whichever step a shutdown meets it", async () => {
+  const outcomes = new Set();
   for (let delayMs = 0; delayMs < 100; delayMs += 4) {
     const { clock, start, runs, reports } = createFleet();
     const { locks, link } = await start({ onWarning() {} });
@@ -317,13 +318,18 @@ test("a tick reaches its callback or onError, at whichever step a shutdown meets
     await clock.advance(1 + delayMs);
     void locks.close({ finishMs: 0 });
     await clock.advance(MINUTE);
-    await start({ catchUpMs: 0, onWarning() {} });
+    const successor = await start({ catchUpMs: 0, onWarning() {} });
     await clock.advance(MINUTE);
     assert.ok(
       runs.length > 0 || reports.includes("MISSED_TICK"),
       `the tick was lost by a shutdown after ${delayMs} ms`,
     );
+    const [{ period, outcome, error }] = (await describeJob(successor.locks, "job")).runs;
+    assert.deepEqual([period, outcome === "succeeded"], ["2025-01-01T01:00:00Z", runs.length > 0]);
+    if (outcome === "unknown") assert.match(error.message, /its lock manager was closed/);
+    outcomes.add(outcome);
   }
+  assert.deepEqual([...outcomes], ["missed", "unknown", "succeeded"]);
 });
 
 test("another replica runs a tick whose start a shutdown has interrupted before its claim", async () => {
