@@ -11,13 +11,9 @@ import { groupSize, lives, pause, Running, until } from "./command-line.ts";
 
 requireFacility("linux");
 
-const SHELLS = [
-  ["/bin/sh"],
-  ["/bin/dash"],
-  ["/bin/bash"],
-  ["/bin/busybox", "sh"],
-  ["/bin/zsh", "--emulate", "sh"],
-].filter(([path]) => existsSync(path ?? ""));
+const SHELLS = ["/bin/sh", "/bin/dash", "/bin/bash", "/bin/busybox", "/bin/zsh"].filter((path) => existsSync(path));
+/** Under its own name, bash can read ~/.bashrc, because standard input is a socket. */
+const AS_SH = { argv0: "sh" };
 const script = (name: string): string =>
   readFileSync(join(import.meta.dirname, "../../src/cli/run/posix", name), "utf8");
 
@@ -27,11 +23,10 @@ interface Guarded {
 }
 
 /** Starts a command in its own process group, and its watchdog, under the given shell. */
-function guarded(shell: readonly string[], kind: "group" | "tree", line: string, killAfter = "1"): Guarded {
+function guarded(shell: string, kind: "group" | "tree", line: string, killAfter = "1"): Guarded {
   const command = new Running(spawn("/bin/sh", ["-c", line], { detached: true, stdio: ["ignore", "pipe", "inherit"] }));
-  const [path = "", ...words] = shell;
-  const args = [...words, "-c", script("watchdog.sh"), "guard", kind, String(command.pid), killAfter];
-  const guard = new Running(spawn(path, args, { detached: true, stdio: ["pipe", "pipe", "pipe"] }));
+  const args = ["-c", script("watchdog.sh"), "guard", kind, String(command.pid), killAfter];
+  const guard = new Running(spawn(shell, args, { ...AS_SH, detached: true, stdio: ["pipe", "pipe", "pipe"] }));
   return { command, guard };
 }
 
@@ -53,9 +48,7 @@ test("the countdown sends SIGKILL before the lease expires, shortening --kill-af
 });
 
 for (const shell of SHELLS) {
-  const name = shell.join(" ");
-
-  test(`watchdog under ${name}: end of input stops the group, with SIGKILL if SIGTERM is ignored`, async () => {
+  test(`watchdog under ${shell}: end of input stops the group, with SIGKILL if SIGTERM is ignored`, async () => {
     const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM, "0.3");
     const [, child] = await command.shows(/^(\d+)\n\d+\n/);
     input(guard.child).end();
@@ -65,7 +58,7 @@ for (const shell of SHELLS) {
     assert.equal((await guard.finished).stderr, "");
   });
 
-  test(`watchdog under ${name}: end of input stops a process tree, but no other process in its group`, async () => {
+  test(`watchdog under ${shell}: end of input stops a process tree, but no other process in its group`, async () => {
     const { command, guard } = guarded(shell, "tree", "sleep 90 & echo $!; sh -c 'sleep 90 & echo $!; wait'", "0.3");
     const [, first, second] = await command.shows(/^(\d+)\n(\d+)\n/);
     input(guard.child).end();
@@ -74,7 +67,7 @@ for (const shell of SHELLS) {
     await guard.finished;
   });
 
-  test(`watchdog under ${name}: the countdown stops the group, and a new line restarts the countdown`, async () => {
+  test(`watchdog under ${shell}: the countdown stops the group, and a new line restarts the countdown`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
     // Both lines arrive together. The first countdown must not survive the second line.
     input(guard.child).write(countdown(3_000, 0) + countdown(3_600_000, 1_000));
@@ -87,7 +80,7 @@ for (const shell of SHELLS) {
     assert.equal((await guard.finished).stderr, "");
   });
 
-  test(`watchdog under ${name}: the countdown kills suspended processes and those that ignore SIGTERM`, async () => {
+  test(`watchdog under ${shell}: the countdown kills suspended processes and those that ignore SIGTERM`, async () => {
     const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM);
     await command.shows(/^\d+\n\d+\n/);
     process.kill(-command.pid, "SIGSTOP");
@@ -98,7 +91,7 @@ for (const shell of SHELLS) {
   });
 
   for (const kind of ["group", "tree"] as const) {
-    test(`watchdog under ${name}: end of input does not let a ${kind} outlive the countdown`, async () => {
+    test(`watchdog under ${shell}: end of input does not let a ${kind} outlive the countdown`, async () => {
       const { command, guard } = guarded(shell, kind, TWO_THAT_IGNORE_TERM, "3600");
       await command.shows(/^\d+\n\d+\n/);
       input(guard.child).end(countdown(100, 100));
@@ -106,7 +99,7 @@ for (const shell of SHELLS) {
       assert.equal((await guard.finished).stderr, "");
     });
 
-    test(`watchdog under ${name}: a line that is read late does not postpone SIGKILL of a ${kind}`, async () => {
+    test(`watchdog under ${shell}: a line that is read late does not postpone SIGKILL of a ${kind}`, async () => {
       const { command, guard } = guarded(shell, kind, TWO_THAT_IGNORE_TERM);
       await command.shows(/^\d+\n\d+\n/);
       input(guard.child).write(countdownLine(0, uptime() * 1_000, { killAfterMs: uptime() * 500, slackMs: 0 }));
@@ -116,7 +109,7 @@ for (const shell of SHELLS) {
     });
   }
 
-  test(`watchdog under ${name}: end of input does not spare a process that the countdown has orphaned`, async () => {
+  test(`watchdog under ${shell}: end of input does not spare a process that the countdown has orphaned`, async () => {
     const { command, guard } = guarded(shell, "tree", `sh -c 'trap "" TERM; echo $$; exec sleep 90' & wait`, "3600");
     const orphan = await command.commandPid();
     input(guard.child).write(countdown(0, 500));
@@ -126,7 +119,7 @@ for (const shell of SHELLS) {
     await guard.finished;
   });
 
-  test(`watchdog under ${name}: a countdown leaves no sleep behind`, async () => {
+  test(`watchdog under ${shell}: a countdown leaves no sleep behind`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
     for (let at = 0; at < 10; at++) input(guard.child).write(countdown(200_000, 5_000));
     // Ten lines leave one countdown: the watchdog, its countdown process and one sleep.
@@ -137,27 +130,11 @@ for (const shell of SHELLS) {
     await command.finished;
   });
 
-  test(`wait-for-lock under ${name}: becomes COMMAND with the token, and does nothing without one`, async () => {
-    const [path = "", ...words] = shell;
+  test(`wait-for-lock under ${shell}: becomes COMMAND with the token, and does nothing without one`, async () => {
+    const command = ["sh", "-c", `printf '%s\\n' "$$ $HOLDFAST_TOKEN $HOLDFAST_HELD"`];
+    const args = ["-c", script("wait-for-lock.sh"), "holdfast", "3", ...command];
     const launch = (): Running =>
-      new Running(
-        spawn(
-          path,
-          [
-            ...words,
-            "-c",
-            script("wait-for-lock.sh"),
-            "holdfast",
-            "3",
-            "sh",
-            "-c",
-            `printf '%s\\n' "$$ $HOLDFAST_TOKEN $HOLDFAST_HELD"`,
-          ],
-          {
-            stdio: ["ignore", "pipe", "pipe", "pipe"],
-          },
-        ),
-      );
+      new Running(spawn(shell, args, { ...AS_SH, stdio: ["ignore", "pipe", "pipe", "pipe"] }));
     const launched = launch();
     const channel = launched.child.stdio[3];
     assert(channel !== null && channel !== undefined && "write" in channel);
