@@ -35,9 +35,11 @@ test("COMMAND inherits its parent's file descriptors under the same numbers, and
   assert.equal(readFileSync(join(directory.path, "out"), "utf8"), "written\n");
 });
 
-test("descriptors are also inherited when all single-digit numbers are in use", async () => {
+test("descriptors are also inherited when all single-digit numbers are in use, and no startup file runs", async () => {
   const many = [3, 4, 5, 6, 7, 8, 9, 10].map((each) => `${each}<in`).join(" ");
-  const { stdout, stderr } = await bash(`exec ${many}; ${SELF} run x -- cat /dev/fd/10`);
+  // Only bash can redirect such a number.
+  writeFileSync(join(directory.path, ".bashrc"), "echo from the startup file\n");
+  const { stdout, stderr } = await bash(`exec ${many}; HOME=$PWD ${SELF} run x -- cat /dev/fd/10`);
   assert.deepEqual([stdout, stderr], ["from the file\n", ""]);
 });
 
