@@ -99,7 +99,8 @@ nap_until() {
 }
 
 countdown() {
-  trap 'kill -KILL "$!"; exit 0' USR1 # not TERM: sleep ignores it as we do
+  # Not TERM, which sleep ignores as this script does. Before the first sleep, zsh's $! is 0, which would mean this whole group.
+  trap '[ "$!" = 0 ] || kill -KILL "$!"; exit 0' USR1
   elapsed=0
   nap_until "$1"
   echo stopped
