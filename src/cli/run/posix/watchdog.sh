@@ -99,7 +99,8 @@ nap_until() {
 }
 
 countdown() {
-  # Not TERM, which sleep ignores as this script does. Before the first sleep, zsh's $! is 0, which would mean this whole group.
+  # USR1 ends the countdown and its sleep. The sleep needs KILL, because it inherits that this script ignores TERM.
+  # Until the first sleep starts, zsh sets $! to 0. Killing that would kill the watchdog's own process group.
   trap '[ "$!" = 0 ] || kill -KILL "$!"; exit 0' USR1
   elapsed=0
   nap_until "$1"
