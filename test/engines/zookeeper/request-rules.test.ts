@@ -1,6 +1,8 @@
 /** Requests and grants on a scripted client: lost replies, recreated nodes and stale listings, in a chosen order. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { eventually } from "../../../engine-kit/expect.ts";
+import { CLEANUP_MS } from "../../../src/core/contract/wait-policy.ts";
 import { FairRequest } from "../../../src/engines/zookeeper/fair-request.ts";
 import { NodeGrant } from "../../../src/engines/zookeeper/grant.ts";
 import { namePrefix, parseName, queueOf } from "../../../src/engines/zookeeper/node-name.ts";
@@ -332,6 +334,25 @@ test("an unfair waiter is listed once, and removes its nodes after a failure or 
     await (await calls.expect(...cleanup))[3]?.answer(STAT);
     assert.equal(outcome.state, "rejected");
   }
+});
+
+test("after a blocked event loop, an aborted waiter sends its deletion before it rejects", async () => {
+  const { calls, clock, controller, start, zk } = stage();
+  const outcome = start(UnfairRequest);
+  const [attempt, read] = await calls.expect("multi", "getData");
+  await attempt.answer(failure("NODE_EXISTS"));
+  await read.answer({ data: `${OTHER} ${clientData(SPEC)}`, stat: STAT });
+  const [create] = await calls.expect("create");
+
+  // Node.js runs the overdue timers before it reads the replies that have arrived.
+  const after = clock.after.bind(clock);
+  clock.after = (ms, run) => after(ms, () => [run(), setImmediate(() => create.answer())]);
+  const deleted = Promise.withResolvers();
+  zk.delete = async () => deleted.resolve(outcome.state);
+  controller.abort();
+  await clock.advance(CLEANUP_MS);
+  assert.equal(await deleted.promise, "pending");
+  await eventually(5_000, "the request rejects", () => outcome.state === "rejected");
 });
 
 function granted() {
