@@ -62,8 +62,11 @@ describe("the engine", { concurrency: 3 }, () => {
       const url = (await restrictedUrl(redis)).replace(`:${redis.port}`, `:${proxy.port}`);
       await redis.command("ACL", "SETUSER", "other", "on", ">secret", "~*", "&*", "+@all", "-exists");
       const refuse = async (_, n) => {
-        const login = n % 2 === 0 ? url : url.replace("app:", "other:");
-        await assert.rejects(connect(`${login}?prefix=p${n}:`), { code: "CONFIG" });
+        const [login, expected] =
+          n % 2 === 0
+            ? [url, refusal("recovery")]
+            : [url.replace("app:", "other:"), { code: "CONFIG", message: /denied a command/ }];
+        await assert.rejects(connect(`${login}?prefix=p${n}:`), expected);
         assert.doesNotMatch(String(await redis.command("GET", `p${n}:recovery-marker`)), /^closed/);
       };
       await Promise.all(Array.from({ length: 100 }, refuse));
