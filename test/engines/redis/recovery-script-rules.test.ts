@@ -76,6 +76,18 @@ const TRANSITIONS = {
     { stored: { id: "a e" }, formerId: "f" },
     { id: "a f", ...failover(NOW) },
   ],
+  "so is one that a new client finds without a marker": [
+    { formerId: "f" },
+    { id: "a f", ...CREATED, ...failover(NOW) },
+  ],
+  "even if that client is passive": [
+    { formerId: "f", isPassive: true },
+    { id: "a f", ...CREATED, ...failover(NOW) },
+  ],
+  "a client that knew the promoted server sees only a flush": [
+    { formerId: "f", known: { id: "a f" }, replies: subscribers(1) },
+    { id: "a f", ...CREATED, unanswered: 1 },
+  ],
   "the same promotion counts once": [{ stored: { id: "a f" }, formerId: "f" }, { id: "a f" }],
   "a forgotten replication id is no loss": [{ stored: { id: "a f" } }, {}],
   "a caller that cannot identify the server keeps its record": [

@@ -116,6 +116,13 @@ describe("grants pause", { concurrency: true }, () => {
     await assertPaused(witness.locks, "a", "failover");
   });
 
+  recoveryTest("for a new client of a promoted replica that has never received the marker", async (t) => {
+    const { master, replica } = await replicatedPair(t);
+    await replica.promote();
+    await (await locksOn(t, master)).acquire("a");
+    assert.ok((await assertPaused(await locksOn(t, replica), "a", "failover")) > 20_000);
+  });
+
   recoveryTest("after the address moves to an empty server that has long been running", async (t) => {
     const [former, next] = [await server(t), await server(t)];
     const { locks, route } = await routedTo(t, former, { recoveryMs: 6_000 }, { ttlMs: 1_000 });

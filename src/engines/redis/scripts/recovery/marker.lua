@@ -121,7 +121,9 @@ local function giveUpRollCall()
 end
 
 local knewAnother = differs(string.match(knownServer, '^(%S+) (%S+)$'))
-if differs(marker.runId, marker.formerId) then recordLoss(0) end
+-- A promoted replica may never have received the marker, and a new client cannot tell that from a first use.
+local isUnrecordedPromotion = isNew and knownServer == '' and formerId ~= '-'
+if differs(marker.runId, marker.formerId) or isUnrecordedPromotion then recordLoss(0) end
 if knewAnother then
   if marker.lossAt < knownAt then
     recordLoss(knownAt)
@@ -136,7 +138,7 @@ end
 marker.lossAt = math.min(marker.lossAt, now)
 if runId ~= '-' then marker.runId, marker.formerId = runId, formerId end
 
-local isPostponed = isNew and not knewAnother and ARGV[8] == '1'
+local isPostponed = isNew and not knewAnother and not isUnrecordedPromotion and ARGV[8] == '1'
 if not isPostponed then
   if isNew and channels ~= '' then
     -- A server that refuses writes still delivers messages.
