@@ -95,9 +95,10 @@ export class Lock {
  * Acquires locks through the interface of `redlock`. Emits "error" for every failure, including a busy resource.
  *
  * If Holdfast's engine cannot run on the clients, it warns with HOLDFAST_REDLOCK_FALLBACK and locks as `redlock` does.
- * Waiters then poll, and only a single server issues fencing tokens. Two holders are possible if a new process is the
- * first to reach servers that have restarted empty, if the account may not use the `holdfast:*` keys or `TIME`, or if
- * the server hides `INFO`.
+ * Waiters then poll, and only a single server issues fencing tokens. As with `redlock`, two holders are possible after
+ * a flush. They are also possible after a restart or a failover: in a Cluster, if a new process arrives first and the
+ * engine has never run on that server, if the account may not use the `holdfast:*` keys or `TIME`, or if the server
+ * hides `INFO`.
  *
  * Rarely used features differ from `redlock`:
  * - `attempts` counts elapsed retry delays, and a wait in the queue emits one `error` event.
