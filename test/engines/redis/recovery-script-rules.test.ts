@@ -57,6 +57,7 @@ async function check({ stored, known = {}, runId = "a", formerId = "000", uptime
 const restart = (lossAt) => ({ lossAt, cause: "restart" });
 const failover = (lossAt) => ({ lossAt, cause: "failover" });
 const subscribers = (count) => ({ PUBLISH: count, PUBSUB: ["c", count] });
+const calls = (...commands) => ({ "INFO commandstats": commands.map((name) => `cmdstat_${name}:calls=1`).join() });
 const [OTHER, SAME, CREATED] = [{ id: "b -" }, { id: "a -" }, { createdAt: NOW }];
 const CALLING = { createdAt: 990, unanswered: 2 };
 const EXPIRED = { createdAt: NOW - 30, unanswered: 2, answers: "x," };
@@ -76,17 +77,16 @@ const TRANSITIONS = {
     { stored: { id: "a e" }, formerId: "f" },
     { id: "a f", ...failover(NOW) },
   ],
-  "so is one that a new client finds without a marker": [
-    { formerId: "f" },
-    { id: "a f", ...CREATED, ...failover(NOW) },
+  "a new client takes a promoted server without a marker for an empty replica": [
+    { replies: calls("replicaof") },
+    { ...CREATED, ...failover(NOW) },
   ],
-  "even if that client is passive": [
-    { formerId: "f", isPassive: true },
-    { id: "a f", ...CREATED, ...failover(NOW) },
-  ],
-  "a client that knew the promoted server sees only a flush": [
-    { formerId: "f", known: { id: "a f" }, replies: subscribers(1) },
-    { id: "a f", ...CREATED, unanswered: 1 },
+  "also if Sentinel has promoted it": [{ replies: calls("slaveof") }, { ...CREATED, ...failover(NOW) }],
+  "but not if a flush explains the missing marker": [{ replies: calls("slaveof", "flushall") }, CREATED],
+  "nor if only a snapshot has set its former id": [{ formerId: "f" }, { id: "a f", ...CREATED }],
+  "nor does a client that knew that server": [
+    { known: SAME, replies: { ...calls("slaveof"), ...subscribers(1) } },
+    { ...CREATED, unanswered: 1 },
   ],
   "the same promotion counts once": [{ stored: { id: "a f" }, formerId: "f" }, { id: "a f" }],
   "a forgotten replication id is no loss": [{ stored: { id: "a f" } }, {}],

@@ -123,6 +123,18 @@ describe("grants pause", { concurrency: true }, () => {
     assert.ok((await assertPaused(await locksOn(t, replica), "a", "failover")) > 20_000);
   });
 
+  recoveryTest("also if it had never synchronized, and has got a replica of its own", async (t) => {
+    const master = await server(t, { settings: ["repl-diskless-sync yes", "repl-diskless-sync-delay 600"] });
+    await (await locksOn(t, master)).acquire("a");
+    const empty = await server(t, { settings: [`replicaof 127.0.0.1 ${master.port}`] });
+    await empty.promote();
+    await server(t, { settings: [`replicaof 127.0.0.1 ${empty.port}`] });
+    await eventually("it has forgotten its former id", async () =>
+      /master_replid2:0+\s/.test(await empty.command("INFO", "replication")),
+    );
+    await assertPaused(await locksOn(t, empty), "a", "failover");
+  });
+
   recoveryTest("after the address moves to an empty server that has long been running", async (t) => {
     const [former, next] = [await server(t), await server(t)];
     const { locks, route } = await routedTo(t, former, { recoveryMs: 6_000 }, { ttlMs: 1_000 });

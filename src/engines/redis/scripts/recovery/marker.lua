@@ -29,8 +29,8 @@ local channels = ARGV[7]
 
 -- The reply, or nothing if the server denies the command or does not have it.
 local function optional(...)
-  local hasRun, reply = pcall(redis.pcall, ...)
-  if hasRun and not (type(reply) == 'table' and reply.err) then return reply end
+  local hasReturned, reply = pcall(redis.pcall, ...)
+  if hasReturned and not (type(reply) == 'table' and reply.err) then return reply end
 end
 
 local info = (optional('INFO', 'server') or '') .. (optional('INFO', 'replication') or '')
@@ -42,12 +42,21 @@ local formerId = string.match(info, 'master_replid2:(0*[1-9a-f]%x*)') or '-'
 local uptime = string.match(info, 'uptime_in_seconds:(%d+)')
 local startedAt = uptime and now - math.max(0, uptime - 1) * 1000000
 
+local function hasRun(command)
+  return string.find(optional('INFO', 'commandstats') or '', 'cmdstat_' .. command .. ':calls=[1-9]')
+end
+
 -- From 7.4, Redis counts a flush late or never. Objects that it frees in the background may therefore stem from one.
 local function mayHaveBeenFlushed()
-  if string.find(optional('INFO', 'commandstats') or '', 'cmdstat_flush%l+:calls=[1-9]') then return true end
+  if hasRun('flush%l+') then return true end
   local major, minor = string.match(info, 'redis_version:(%d+)%.(%d+)')
   if major and major * 100 + minor < 704 then return false end
   return string.find(optional('INFO', 'memory') or '', 'lazyfree[%l_]*_objects:[1-9]')
+end
+
+-- A replica can be promoted before it has received the marker. Its formerId does not show that once it has a replica itself.
+local function mayHaveBeenPromotedEmpty()
+  return (hasRun('replicaof') or hasRun('slaveof')) and not mayHaveBeenFlushed()
 end
 
 -- A master forgets its formerId when it frees its backlog, which is no change.
@@ -121,9 +130,7 @@ local function giveUpRollCall()
 end
 
 local knewAnother = differs(string.match(knownServer, '^(%S+) (%S+)$'))
--- A promoted replica may never have received the marker, and a new client cannot tell that from a first use.
-local isUnrecordedPromotion = isNew and knownServer == '' and formerId ~= '-'
-if differs(marker.runId, marker.formerId) or isUnrecordedPromotion then recordLoss(0) end
+if differs(marker.runId, marker.formerId) then recordLoss(0) end
 if knewAnother then
   if marker.lossAt < knownAt then
     recordLoss(knownAt)
@@ -138,9 +145,10 @@ end
 marker.lossAt = math.min(marker.lossAt, now)
 if runId ~= '-' then marker.runId, marker.formerId = runId, formerId end
 
-local isPostponed = isNew and not knewAnother and not isUnrecordedPromotion and ARGV[8] == '1'
+local isPostponed = isNew and not knewAnother and ARGV[8] == '1'
 if not isPostponed then
   if isNew and channels ~= '' then
+    if knownServer == '' and mayHaveBeenPromotedEmpty() then marker.lossAt, marker.cause = now, 'failover' end
     -- A server that refuses writes still delivers messages.
     save()
     if refusal == '' then callRoll(knownServer ~= '' and not knewAnother) end
