@@ -96,9 +96,9 @@ export class Lock {
  *
  * If Holdfast's engine cannot run on the clients, it warns with HOLDFAST_REDLOCK_FALLBACK and locks as `redlock` does.
  * Waiters then poll, and only a single server issues fencing tokens. As with `redlock`, two holders are possible after
- * a flush. They are also possible after a restart or a failover: in a Cluster, if a new process arrives first and the
- * engine has never run on that server, if the account may not use the `holdfast:*` keys or `TIME`, or if the server
- * hides `INFO`.
+ * a flush. They are also possible after a restart or a failover: in a Cluster, if a new process is the first to reach a
+ * server that is empty or on which the engine has never run, if the account may not use the `holdfast:*` keys or
+ * `TIME`, or if the server hides `INFO`.
  *
  * Rarely used features differ from `redlock`:
  * - `attempts` counts elapsed retry delays, and a wait in the queue emits one `error` event.
