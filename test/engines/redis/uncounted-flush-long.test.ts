@@ -4,11 +4,13 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { PREVIOUS_RELEASE } from "../../../scripts/releases.ts";
 import { moveSlot } from "../../../servers/redis-slots.ts";
 import { startRedisCluster } from "../../../servers/redis-topologies.ts";
 import { REDIS_ADMIN_PASSWORD, REDIS_AUTH } from "../../../servers/redis.ts";
 import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
 import { diagnose } from "../../../src/index.ts";
+import { releaseModule } from "../../upgrade/release-module.ts";
 import { FILLABLE, fillCache, flushAndDisconnect } from "./large-flush.ts";
 import { assertPaused } from "./recovery-stage.ts";
 import { incident, locksOn, NO_PAUSE, server, sleep } from "./stage.ts";
@@ -73,6 +75,22 @@ describe("a Cluster", { concurrency: 2 }, () => {
       await assertPaused(locks, NAME, "flush");
     },
   );
+
+  clusterTest(`shares the markers that count freed objects with ${PREVIOUS_RELEASE}`, async (t, { master, url }) => {
+    const { connect } = await import(await releaseModule(PREVIOUS_RELEASE, { isBuilt: false }));
+    await unlinkLargeValue(master);
+    await assertGrants(await locksOn(t, url));
+    const previous = await connect(url);
+    t.after(() => previous.close());
+    await assertGrants(previous);
+    await assertGrants(await locksOn(t, url));
+
+    await fillCache(master, NAME);
+    await flushAndDisconnect(t, master);
+    await assertPaused(await locksOn(t, url), NAME, "flush");
+    await untilNextCheck();
+    await assertPaused(previous, NAME, "flush");
+  });
 
   clusterTest("has a pause that doctor reports", async (t, { master, url }) => {
     await fillCache(master, NAME);
