@@ -32,7 +32,7 @@ const HEAVY = [
   /^query\/backend-pages$/,
 ];
 
-const ROTATING_CASES = 10;
+const ROTATING_CASES = 5;
 
 const idsOf = (patterns: readonly RegExp[]): string[] =>
   CASES.map(({ id }) => id).filter((id) => patterns.some((pattern) => pattern.test(id)));

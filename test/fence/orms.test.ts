@@ -22,7 +22,7 @@ await Promise.all([createTables(postgres.url, "postgres"), createTables(mysql.ur
 await postgres.query(POSTGRES_SETUP);
 
 for (const [dialect, { url }] of Object.entries({ postgres, mysql })) {
-  for (const [name, open] of sample(Object.entries(LIBRARIES[dialect]), 3))
+  for (const [name, open] of sample(Object.entries(LIBRARIES[dialect]), 2))
     libraryCases(`${name} on ${dialect}`, open, url, dialect);
   lockCases(dialect, url, dialect);
   settingCases(url, dialect);

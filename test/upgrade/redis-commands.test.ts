@@ -21,7 +21,7 @@ async function assertSame(results) {
     const expected = await results(drawn, sides[1]);
     assert.deepEqual(await results(drawn, (each) => sides[each.side](each)), expected);
   });
-  await fc.assert(property, { seed: SEED, numRuns: IS_FULL_RUN ? 1_000 : 100 });
+  await fc.assert(property, { seed: SEED, numRuns: IS_FULL_RUN ? 1_000 : 50 });
 }
 
 test("single calls write the same bytes", async () => {

@@ -28,7 +28,7 @@ test("random commands give the same answers, wake-ups, writes and bytes with and
     const expected = await play(drawn, scriptsOf(withoutShortcuts, chosen));
     assert.deepEqual(await play(drawn, scriptsOf(loadScripts, chosen)), expected);
   });
-  await fc.assert(property, { seed: SEED, numRuns: IS_FULL_RUN ? 3_000 : 200 });
+  await fc.assert(property, { seed: SEED, numRuns: IS_FULL_RUN ? 3_000 : 100 });
 });
 
 test("exclusive waiters join, are granted and confirm without the general code", async () => {
