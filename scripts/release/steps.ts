@@ -48,6 +48,7 @@ const LONG_FILES = {
     "test/engines/postgres/recovery-long.test.ts",
     "test/engines/redis/recovery-long.test.ts",
     "test/engines/redis/recovery-matrix-long.test.ts",
+    "test/upgrade/recovery-pause-long.test.ts",
   ],
   "long properties": [
     "test/jobs/schedule-properties-long.test.ts",
