@@ -54,8 +54,6 @@ class Drill {
   readonly started: Replica[] = [];
   /** The ticks whose whole period fell into an outage, or into the pause after it. */
   readonly lostTicks: number[] = [];
-  /** When the store began to grant again after each pause. */
-  readonly pauseEndsMs: number[] = [];
   killed: Replica | undefined;
   readonly #store: Store;
   readonly #directory: string;
@@ -165,7 +163,6 @@ class Drill {
     const startMs = Date.now() - TICK_MS;
     await this.#store.restart();
     if (!this.#store.url.startsWith("redis")) return;
-    this.pauseEndsMs.push(Date.now() + PAUSE_MS);
     this.lostTicks.push(...ticksBetween(startMs, Date.now() + PAUSE_MS - TICK_MS));
   }
 
@@ -244,19 +241,19 @@ function namedHolders({ order, replica, startMs, endMs }: Exchange): (number | u
     .map(({ err }) => err.holder?.pid);
 }
 
-/** Whether the named holder had the order: for a request that it served meanwhile, or for one that died with it. */
-function wasHeld({ traffic, killed, pauseEndsMs }: Drill, conflict: Exchange): boolean {
-  const hadOrder = (pid: number | undefined) =>
-    traffic.exchanges.some(({ order, status, replica, startMs, endMs }) => {
-      if (order !== conflict.order || startMs > conflict.endMs || replica === undefined) return false;
-      if (replica.process.pid !== pid) return false;
-      return status === "reset" ? replica === killed : isPaid(status) && endMs > conflict.startMs;
-    });
-  // An error names the holder that the request first met. In a pause, that one may have timed out before its turn.
-  if (pauseEndsMs.some((endMs) => conflict.startMs < endMs && conflict.endMs > endMs - 1_000))
-    return traffic.exchanges.some(({ order, replica }) => order === conflict.order && hadOrder(replica?.process.pid));
+/**
+ * Whether another request had the order meanwhile, or died with it, and the error names a process that wanted it too. That
+ * process need not be the one that paid: the store can grant the lock to a waiter just as its wait ends.
+ */
+function wasHeld({ traffic, killed }: Drill, conflict: Exchange): boolean {
+  const rivals = traffic.exchanges.filter((other) => {
+    if (other === conflict || other.order !== conflict.order || other.startMs > conflict.endMs) return false;
+    return other.status === "reset" ? other.replica === killed : other.endMs > conflict.startMs;
+  });
+  const hadOrder = rivals.some(({ status }) => status === "reset" || isPaid(status));
+  const isRival = (pid: number | undefined) => rivals.some(({ replica }) => replica && replica.process.pid === pid);
   const holders = namedHolders(conflict);
-  return holders.length > 0 && holders.every(hadOrder);
+  return hadOrder && holders.length > 0 && holders.every(isRival);
 }
 
 function slowestMs(exchanges: Exchange[]): number {
