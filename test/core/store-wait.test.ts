@@ -124,24 +124,6 @@ for (const [name, call] of Object.entries({ ...WAITING_CALLS, singleFlight: QUEU
   });
 }
 
-for (const [name, call] of Object.entries(WAITING_CALLS)) {
-  test(`${name} doubts a slow store's first report of a holder for half a second`, async (t) => {
-    for (const [latencyMs, leftMs, code] of [
-      [1_200, 400, "ENGINE_UNAVAILABLE"],
-      [1_200, 600, "LOCK_TIMEOUT"],
-      [800, 400, "LOCK_TIMEOUT"],
-    ]) {
-      const { clock, locks, link, rival } = await setUp(t);
-      await rival.acquire("a");
-      link.latencyMs = latencyMs;
-      const result = track(call(locks, { waitMs: latencyMs + leftMs }));
-      await clock.advance(100);
-      link.latencyMs = 0;
-      await assertEndsAfter(clock, latencyMs + leftMs - 100, result, code);
-    }
-  });
-}
-
 test("singleFlight reports a busy lock if its waitMs ends between two responses of a healthy store", async (t) => {
   const { clock, locks, link, rival } = await setUp(t);
   await rival.acquire("a");

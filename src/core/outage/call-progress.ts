@@ -5,7 +5,6 @@ import type { Client } from "../contract/client.ts";
 import type { Progress } from "../contract/progress.ts";
 import { type Pause, pauseError } from "../contract/recovery-gate.ts";
 import type { Contact, Contacts } from "./contact.ts";
-import { MAX_RESPONSE_MS } from "./wait-limits.ts";
 
 /**
  * Only a response leads back to `answered`, and no other event leads back to an earlier state.
@@ -33,8 +32,6 @@ export class CallProgress implements Progress {
   #wasBusy = false;
   #firstHolder: Client | undefined;
   #wasPaused = false;
-  /** Monotonic. */
-  #resumedAtMs = -Infinity;
   /** The number of waits in progress, and the end of the latest. Monotonic. */
   #waits = 0;
   #untilMs = Infinity;
@@ -79,11 +76,6 @@ export class CallProgress implements Progress {
     return failure instanceof Error ? temporaryConditionOf(failure) === "recovering" : failure !== undefined;
   }
 
-  /** The time since the latest response that took longer than a healthy store's. An engine reports a pause's end late itself. */
-  get sinceResumedMs(): number {
-    return this.contacts.clock.monotonicMs() - this.#resumedAtMs;
-  }
-
   /** The manager's contact with the shard of the last request. */
   get contact(): Contact {
     return this.contacts.of(this.#shard);
@@ -118,9 +110,6 @@ export class CallProgress implements Progress {
 
   /** The store has responded to any operation of the call. See `Contact.responded`. */
   responded(provesOpen: boolean = false): void {
-    const { clock, stopwatch } = this.contacts;
-    const wasSlow = stopwatch.nowMs() - this.#sentAtMs >= MAX_RESPONSE_MS;
-    if (wasSlow && !this.isPaused) this.#resumedAtMs = clock.monotonicMs();
     this.#failure = undefined;
     this.#enter("answered");
     this.contact.responded(provesOpen);

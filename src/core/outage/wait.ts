@@ -9,14 +9,14 @@ import { Stop } from "../../runtime/stop.ts";
 import { labelled } from "../contract/client-label.ts";
 import type { Client } from "../contract/client.ts";
 import type { CallProgress } from "./call-progress.ts";
-import { MAX_RESPONSE_MS, MIN_STORE_WAIT_MS, type WaitLimits } from "./wait-limits.ts";
+import { MIN_STORE_WAIT_MS, type WaitLimits } from "./wait-limits.ts";
 
+/** A healthy store can take this long to respond, so a shorter silence is no evidence of an outage. */
+const MAX_RESPONSE_MS = 1_000;
 /** The store is probed when it has not been heard from for this share of `storeWaitMs`. */
 const IDLE_SHARE = 0.1;
 /** A waiter probes this long before its `waitMs` ends, so that a store that has fallen silent is not taken for a holder. */
 export const LAST_PROBE_MS: number = MAX_RESPONSE_MS + MIN_STORE_WAIT_MS;
-/** How long the other clients get after an outage to withdraw the requests that they have given up. */
-const WITHDRAWAL_MS = 500;
 /** How often a timeout that has been postponed is considered again. */
 const POSTPONE_MS = 25;
 
@@ -144,9 +144,6 @@ export function timeoutError(call: Call, isOwn: boolean = true): LockTimeoutErro
     return new EngineUnavailableError(
       `the store was still unavailable after waiting ${waitMs} ms: ${causeOf(progress)}`,
     );
-  // A store that resumes also grants the requests that were given up meanwhile, so the lock may have no real holder.
-  if (progress.sinceResumedMs < WITHDRAWAL_MS)
-    return new EngineUnavailableError(`the store was unavailable until the end of a wait of ${waitMs} ms`);
   const holder = progress.holder && labelled(progress.holder);
   if (progress.state !== "answered")
     return new LockTimeoutError(name, waitMs, holder, progress.failure?.message ?? NOT_ANSWERED);
