@@ -14,6 +14,9 @@ import type { Contact, Contacts } from "./contact.ts";
  */
 type State = "answered" | "unanswered" | "refused";
 
+/** How long the other clients need after an outage to withdraw the requests that they have given up. */
+const WITHDRAWAL_MS = 500;
+
 export class CallProgress implements Progress {
   readonly contacts: Contacts;
   /** Set by the deadlock detector. */
@@ -32,6 +35,8 @@ export class CallProgress implements Progress {
   #wasBusy = false;
   #firstHolder: Client | undefined;
   #wasPaused = false;
+  /** Undefined until the store has queued the request for that name. On the stopwatch. */
+  #doubtedUntilMs: number | undefined;
   /** The number of waits in progress, and the end of the latest. Monotonic. */
   #waits = 0;
   #untilMs = Infinity;
@@ -57,6 +62,14 @@ export class CallProgress implements Progress {
   /** The first holder that the store has named for the last requested name. */
   get firstHolder(): Client | undefined {
     return this.#firstHolder;
+  }
+
+  /**
+   * Whether that name may have no real holder. A store that resumes also grants the requests that their callers have given
+   * up meanwhile, and this request has only just queued behind them.
+   */
+  get isHolderDoubted(): boolean {
+    return this.contacts.stopwatch.nowMs() < (this.#doubtedUntilMs ?? -Infinity);
   }
 
   /** Whether the request for that name has met a pause. */
@@ -98,6 +111,7 @@ export class CallProgress implements Progress {
     this.#holder = undefined;
     this.#firstHolder = undefined;
     this.#wasPaused = false;
+    this.#doubtedUntilMs = undefined;
   }
 
   routed(shard: string): void {
@@ -110,9 +124,11 @@ export class CallProgress implements Progress {
 
   /** The store has responded to any operation of the call. See `Contact.responded`. */
   responded(provesOpen: boolean = false): void {
+    // A store that pauses has not been silent.
+    const sentAtMs = this.isPaused ? Infinity : this.#sentAtMs;
     this.#failure = undefined;
     this.#enter("answered");
-    this.contact.responded(provesOpen);
+    this.contact.responded(sentAtMs, provesOpen);
   }
 
   queued(holder?: Client): void {
@@ -120,6 +136,7 @@ export class CallProgress implements Progress {
     this.#firstHolder ??= holder;
     this.#wasBusy ||= holder !== undefined;
     this.responded();
+    this.#doubtedUntilMs ??= this.contact.resumedAtMs + WITHDRAWAL_MS;
   }
 
   failed(error: unknown): void {

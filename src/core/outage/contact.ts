@@ -7,6 +7,7 @@ import { deadlineMs } from "../contract/lease.ts";
 import { pauseLeftMs } from "../contract/recovery-gate.ts";
 import { Outages } from "./outages.ts";
 import { Stopwatch } from "./stopwatch.ts";
+import { MAX_RESPONSE_MS } from "./wait-limits.ts";
 
 /** A Redis Cluster has far fewer shards, but their addresses can keep changing. */
 const MAX_SHARDS = 2_000;
@@ -52,6 +53,7 @@ export class Contact {
   #heardAtMs = -Infinity;
   /** The time of the last response to a request. A probe does not count, because a read can succeed where writes hang. */
   #servedAtMs = -Infinity;
+  #resumedAtMs = -Infinity;
   /** The time of the last response to a renewal. */
   #renewedAtMs = -Infinity;
   /** When a request last found the shard unavailable. */
@@ -72,9 +74,20 @@ export class Contact {
     this.#shard = shard;
   }
 
-  /** The shard has responded to a request. `provesOpen` means that a recovery pause would have prevented that response. */
-  responded(provesOpen: boolean): void {
+  /** When the shard last served a request after it had served none for longer than a healthy store takes. */
+  get resumedAtMs(): number {
+    return this.#resumedAtMs;
+  }
+
+  /**
+   * The shard has responded to a call that has waited for that since `sentAtMs`. `provesOpen` means that a recovery pause
+   * would have prevented that response.
+   */
+  responded(sentAtMs: number, provesOpen: boolean): void {
     this.#heard();
+    const silenceMs = this.#heardAtMs - Math.max(sentAtMs, this.#servedAtMs);
+    // The first response also has to wait for a connection.
+    if (silenceMs >= MAX_RESPONSE_MS && this.#servedAtMs > -Infinity) this.#resumedAtMs = this.#heardAtMs;
     this.#servedAtMs = this.#heardAtMs;
     this.#releasingSinceMs = Infinity;
     if (provesOpen) this.#pausedUntilMs = -Infinity;

@@ -4,6 +4,8 @@
 export const SHORT_STORE_WAIT_MS = 4_000;
 /** The shortest `storeWaitMs`, and the shortest interval between probes. */
 export const MIN_STORE_WAIT_MS = 250;
+/** A healthy store can take this long to respond, so a shorter silence is no evidence of an outage. */
+export const MAX_RESPONSE_MS = 1_000;
 /** An outage of a minute, and the time that a client needs to notice its end and to reconnect. */
 const OUTAGE_MS = 90_000;
 /** The least time that is allowed for a store to recover. */

@@ -9,10 +9,8 @@ import { Stop } from "../../runtime/stop.ts";
 import { labelled } from "../contract/client-label.ts";
 import type { Client } from "../contract/client.ts";
 import type { CallProgress } from "./call-progress.ts";
-import { MIN_STORE_WAIT_MS, type WaitLimits } from "./wait-limits.ts";
+import { MAX_RESPONSE_MS, MIN_STORE_WAIT_MS, type WaitLimits } from "./wait-limits.ts";
 
-/** A healthy store can take this long to respond, so a shorter silence is no evidence of an outage. */
-const MAX_RESPONSE_MS = 1_000;
 /** The store is probed when it has not been heard from for this share of `storeWaitMs`. */
 const IDLE_SHARE = 0.1;
 /** A waiter probes this long before its `waitMs` ends, so that a store that has fallen silent is not taken for a holder. */
@@ -111,7 +109,9 @@ export class Wait extends Stop {
   }
 
   #giveUp(error: LockTimeoutError | EngineUnavailableError): void {
-    if (error instanceof EngineUnavailableError) this.#call.progress.reportFailure();
+    const { progress } = this.#call;
+    // The outage that casts doubt on a holder has ended.
+    if (error instanceof EngineUnavailableError && !progress.isHolderDoubted) progress.reportFailure();
     this.abort(error);
   }
 
@@ -144,6 +144,8 @@ export function timeoutError(call: Call, isOwn: boolean = true): LockTimeoutErro
     return new EngineUnavailableError(
       `the store was still unavailable after waiting ${waitMs} ms: ${causeOf(progress)}`,
     );
+  if (waitMs > 0 && progress.isHolderDoubted)
+    return new EngineUnavailableError(`the store was unavailable until just before a wait of ${waitMs} ms ended`);
   const holder = progress.holder && labelled(progress.holder);
   if (progress.state !== "answered")
     return new LockTimeoutError(name, waitMs, holder, progress.failure?.message ?? NOT_ANSWERED);
