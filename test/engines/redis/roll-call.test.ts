@@ -4,6 +4,7 @@ import { describe, test } from "node:test";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { singleFlight } from "../../../src/index.ts";
+import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { assumeTiming, timingSensitive } from "../../support/timing.ts";
 import { assertPaused, routedTo } from "./recovery-stage.ts";
 import { eventually, incident, locksOn, server, sleep, within } from "./stage.ts";
@@ -120,7 +121,8 @@ const SHARED_HOLDS = {
 for (const [kind, { permits, weightOf }] of Object.entries(SHARED_HOLDS)) {
   serverTest(`restoring ${kind} reads a queue's holders at most once, and leaves the same room`, async (t) => {
     const redis = await server(t);
-    const clients = [await locksOn(t, redis), await locksOn(t, redis), await locksOn(t, redis)];
+    // These clients send no pings. One that the burst delayed would make them poll, and then restore nothing.
+    const clients = await Promise.all([1, 2, 3].map((seed) => locksOn(t, redis, { clock: new ManualClock({ seed }) })));
     const acquire = (locks, weight) =>
       permits === Infinity
         ? locks.tryAcquire("a", { mode: "shared" })
