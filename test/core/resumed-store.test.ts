@@ -58,6 +58,15 @@ test("a silence that one call has met casts doubt only for calls that queue afte
   assert.equal(later.value.message, "the store was unavailable until just before a wait of 100 ms ended");
 });
 
+test("a silence is noticed although a later request gets its response first", async (t) => {
+  const { clock, locks, delayed } = await setUp(t);
+  const result = await delayed(1_200, () => locks.acquire("a", { waitMs: 1_300 }));
+  await clock.advance(1_190);
+  await locks.acquire("other");
+  await clock.advance(110);
+  assert.equal(result.status, "ENGINE_UNAVAILABLE");
+});
+
 test("a set that queued for its first name before the silence doubts the holder of its second", async (t) => {
   const { clock, rival, held, locks, delayed } = await setUp(t);
   await rival.acquire("b");

@@ -37,6 +37,9 @@ const OUTAGE_SHARE_OF_LEASE = 1 / 3;
 const FAILURES = new Set(["ENGINE_UNAVAILABLE", "CONFIG", "NOT_SUPPORTED"]);
 /** After any response to the request, the message says that the store has stopped responding. */
 const UNANSWERED_WAIT = /after waiting [\d.e-]+ ms: the store has not answered$/;
+const RESUMED_STORE = /unavailable until just before a wait/;
+/** That error follows a second of silence by up to half a second. */
+const RESUMPTION_MS = 1_500;
 
 export class Evidence {
   readonly history: History;
@@ -121,6 +124,12 @@ export class Evidence {
   gaveUpEarly({ requestedAtMs, refused }: Operation): boolean {
     if (refused === undefined || !UNANSWERED_WAIT.test(refused.message ?? "")) return false;
     return this.runningMs(requestedAtMs, refused.atMs) < this.options.promptMs;
+  }
+
+  /** The earliest time at which a fault can have made the request fail. */
+  exposedFromMs({ requestedAtMs, refused }: Operation): number {
+    if (refused === undefined || !RESUMED_STORE.test(refused.message ?? "")) return requestedAtMs;
+    return Math.min(requestedAtMs, refused.atMs - RESUMPTION_MS);
   }
 
   /** The latest time at which the store may still have kept the request, as a holder, a waiter or a reservation. */

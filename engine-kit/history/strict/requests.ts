@@ -9,7 +9,8 @@ export function* availability(evidence: Evidence): Generator<Violation<"availabi
   for (const operation of evidence.history.operations) {
     const { process, name, requestedAtMs: fromMs, refused } = operation;
     const toMs = Math.min(pendingEndMs(operation), evidence.history.endMs);
-    const isExplained = !evidence.isUndisturbed(operation, fromMs, toMs) || evidence.gaveUpEarly(operation);
+    const isExplained =
+      !evidence.isUndisturbed(operation, evidence.exposedFromMs(operation), toMs) || evidence.gaveUpEarly(operation);
     if (evidence.tally.waives("availability", isExplained)) continue;
     if (!evidence.failed(operation)) continue;
     const text = `${process}'s request for ${JSON.stringify(name)} failed with ${refused?.why} while the engine was required to work`;

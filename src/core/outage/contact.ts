@@ -53,6 +53,8 @@ export class Contact {
   #heardAtMs = -Infinity;
   /** The time of the last response to a request. A probe does not count, because a read can succeed where writes hang. */
   #servedAtMs = -Infinity;
+  /** The time of the last such response that followed `MAX_RESPONSE_MS` without one. The shard may just have been idle. */
+  #gapEndMs = -Infinity;
   #resumedAtMs = -Infinity;
   /** The time of the last response to a renewal. */
   #renewedAtMs = -Infinity;
@@ -74,7 +76,7 @@ export class Contact {
     this.#shard = shard;
   }
 
-  /** When the shard last served a request after it had served none for longer than a healthy store takes. */
+  /** When the last silence ended during which a request had waited for longer than a healthy store takes. */
   get resumedAtMs(): number {
     return this.#resumedAtMs;
   }
@@ -85,9 +87,11 @@ export class Contact {
    */
   responded(sentAtMs: number, provesOpen: boolean): void {
     this.#heard();
-    const silenceMs = this.#heardAtMs - Math.max(sentAtMs, this.#servedAtMs);
     // The first response also has to wait for a connection.
-    if (silenceMs >= MAX_RESPONSE_MS && this.#servedAtMs > -Infinity) this.#resumedAtMs = this.#heardAtMs;
+    const isFirst = this.#servedAtMs === -Infinity;
+    if (!isFirst && this.#heardAtMs - this.#servedAtMs >= MAX_RESPONSE_MS) this.#gapEndMs = this.#heardAtMs;
+    // The request that has waited longest need not be the first to get its response.
+    if (this.#gapEndMs - sentAtMs >= MAX_RESPONSE_MS) this.#resumedAtMs = this.#gapEndMs;
     this.#servedAtMs = this.#heardAtMs;
     this.#releasingSinceMs = Infinity;
     if (provesOpen) this.#pausedUntilMs = -Infinity;

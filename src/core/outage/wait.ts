@@ -109,9 +109,7 @@ export class Wait extends Stop {
   }
 
   #giveUp(error: LockTimeoutError | EngineUnavailableError): void {
-    const { progress } = this.#call;
-    // The outage that casts doubt on a holder has ended.
-    if (error instanceof EngineUnavailableError && !progress.isHolderDoubted) progress.reportFailure();
+    if (error instanceof EngineUnavailableError && !hasStoreResumed(error)) this.#call.progress.reportFailure();
     this.abort(error);
   }
 
@@ -144,14 +142,26 @@ export function timeoutError(call: Call, isOwn: boolean = true): LockTimeoutErro
     return new EngineUnavailableError(
       `the store was still unavailable after waiting ${waitMs} ms: ${causeOf(progress)}`,
     );
-  if (waitMs > 0 && progress.isHolderDoubted)
-    return new EngineUnavailableError(`the store was unavailable until just before a wait of ${waitMs} ms ended`);
+  if (waitMs > 0 && progress.isHolderDoubted) return resumedStoreError(waitMs);
   const holder = progress.holder && labelled(progress.holder);
   if (progress.state !== "answered")
     return new LockTimeoutError(name, waitMs, holder, progress.failure?.message ?? NOT_ANSWERED);
   const reason =
     holder?.clientId === labelled(client).clientId ? `held by this process, ${describeHolder(holder)}` : undefined;
   return new LockTimeoutError(name, waitMs, holder, reason, isOwn ? progress.cycle : undefined);
+}
+
+const resumedStoreErrors = new WeakSet<Error>();
+
+/** Whether `error` reports an outage that has already ended. */
+export function hasStoreResumed(error: Error): boolean {
+  return resumedStoreErrors.has(error);
+}
+
+function resumedStoreError(waitMs: number): EngineUnavailableError {
+  const error = new EngineUnavailableError(`the store was unavailable until just before a wait of ${waitMs} ms ended`);
+  resumedStoreErrors.add(error);
+  return error;
 }
 
 const expiredWaits = new WeakMap<object, number>();

@@ -118,6 +118,15 @@ test("availability: only a wait that is shorter than a prompt response may end w
   assert.equal(verdict(ended(5_000, "the store has not answered")).availability, 1);
 });
 
+test("availability: a store that has just resumed needs a fault shortly before the request", () => {
+  const failed = (message: string) =>
+    new Story().asks("a", 3_000).tell("a", 3_100, { kind: "refused", id: "a", why: "ENGINE_UNAVAILABLE", message });
+  const resumed = "the store was unavailable until just before a wait of 100 ms ended";
+  assert.deepEqual(verdict(fault(failed(resumed), 0, 2_900, "delay")), {});
+  assert.deepEqual(verdict(fault(failed(resumed), 0, 1_500, "delay")), { availability: 1 });
+  assert.deepEqual(verdict(fault(failed("connection refused"), 0, 2_900, "delay")), { availability: 1 });
+});
+
 test("process-order: only requests of one process are compared", () => {
   const overtaken = (process: string) =>
     new Story()

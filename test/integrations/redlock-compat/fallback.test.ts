@@ -11,6 +11,7 @@ import { Redlock, ResourceLockedError } from "../../../src/integrations/redlock-
 import { Redlock as Redlock4 } from "../../../src/integrations/redlock-compat/redlock4.ts";
 import { VOLATILE } from "../../engines/redis/eviction-stage.ts";
 import { oneNodeCluster } from "../../engines/redis/stage.ts";
+import { assumeTiming, timingSensitive } from "../../support/timing.ts";
 
 const LONG = 50_000;
 const ONCE = { retryCount: 0 };
@@ -319,3 +320,26 @@ void test("an account without INFO is refused, and otherwise protected on one se
   assert.equal((await new Redlock(clients, { accept }).acquire(["several"], LONG)).tokens.size, 0);
   await assert.rejects(new Redlock(clients, { legacyKeys: false }).acquire(["refused"], LONG), /info/i);
 });
+
+void test(
+  "nodes that resume just before a wait ends do not start the fallback",
+  timingSensitive("the nodes must respond within the default wait of two seconds", async (t) => {
+    const { servers, open } = await onRedis(t, 3);
+    await new Redlock(await open()).acquire(["a"], LONG);
+    const clients = await open();
+    const standby = new Redlock(clients);
+    await assertBusy(standby.acquire(["a"], LONG));
+    const warnings = t.mock.method(process, "emitWarning", () => {});
+    for (const server of servers) server.freeze();
+    const fromMs = performance.now();
+    const failing = rejection(standby.acquire(["a"], LONG));
+    await pause(1_550);
+    for (const server of servers) server.thaw();
+    await Promise.all(clients.map((client) => client.ping()));
+    const respondedMs = performance.now() - fromMs;
+    await failing;
+    assumeTiming(respondedMs < 1_700, "the nodes respond in time");
+    const codes = warnings.mock.calls.map(({ arguments: [, options] }) => options?.code);
+    assert.ok(!codes.includes("HOLDFAST_REDLOCK_FALLBACK"), codes.join());
+  }),
+);
