@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
-import { singleFlight, waitUntilFree } from "../../src/index.ts";
+import { markFullQueue } from "../../src/core/contract/wait-policy.ts";
+import { EngineUnavailableError, singleFlight, waitUntilFree } from "../../src/index.ts";
+import { temporaryError } from "../../src/runtime/temporary-condition.ts";
 import { createWorld, track, watchWarnings } from "./unreliable-store.ts";
 
 const CALLS = {
@@ -18,7 +20,7 @@ async function setUp(t, { isWarm = true } = {}) {
   const { clock, join } = createWorld();
   const { locks: rival } = await join();
   const held = await rival.acquire("a");
-  const { locks, link } = await join();
+  const { locks, link, store } = await join();
   if (isWarm) await locks.request("warm", () => {});
   /** Starts a call whose first response takes `latencyMs`. */
   async function delayed(latencyMs, call) {
@@ -28,7 +30,7 @@ async function setUp(t, { isWarm = true } = {}) {
     link.latencyMs = 0;
     return result;
   }
-  return { clock, rival, held, locks, link, delayed };
+  return { clock, rival, held, locks, link, store, delayed };
 }
 
 for (const [name, call] of Object.entries(CALLS)) {
@@ -62,9 +64,9 @@ test("a silence is noticed although a later request gets its response first", as
   const { clock, locks, delayed } = await setUp(t);
   const result = await delayed(1_200, () => locks.acquire("a", { waitMs: 1_300 }));
   await clock.advance(1_190);
-  await locks.acquire("other");
+  const later = track(locks.acquire("a", { waitMs: 110 }));
   await clock.advance(110);
-  assert.equal(result.status, "ENGINE_UNAVAILABLE");
+  assert.deepEqual([result.status, later.status], ["ENGINE_UNAVAILABLE", "ENGINE_UNAVAILABLE"]);
 });
 
 test("a set that queued for its first name before the silence doubts the holder of its second", async (t) => {
@@ -90,17 +92,29 @@ test("a slow response is no silence if it is the first, or if the store has serv
   }
 });
 
-test("the end of a recovery pause casts no doubt", async (t) => {
-  const { clock, locks, link } = await setUp(t);
-  link.condition = "recovering";
-  const paused = track(locks.acquire("other"));
-  await clock.advance(2_000);
-  link.condition = undefined;
-  while (paused.status === "pending") await clock.advance(10);
-  const result = track(locks.acquire("a", { waitMs: 100 }));
-  await clock.advance(100);
-  assert.equal(result.status, "LOCK_TIMEOUT");
-});
+const DEFERRALS = {
+  "a recovery pause": () => temporaryError("recovering", "the store pauses"),
+  throttling: () => temporaryError("throttled", "the store throttles"),
+  "a full queue": () => {
+    const error = new EngineUnavailableError("the queue is full");
+    markFullQueue(error);
+    return error;
+  },
+};
+
+for (const [name, createError] of Object.entries(DEFERRALS)) {
+  test(`the end of ${name} casts no doubt`, async (t) => {
+    const { clock, locks, store } = await setUp(t);
+    const refusing = t.mock.method(store, "request", () => Promise.reject(createError()));
+    const deferred = track(locks.acquire("other"));
+    await clock.advance(2_000);
+    refusing.mock.restore();
+    while (deferred.status === "pending") await clock.advance(10);
+    const result = track(locks.acquire("a", { waitMs: 100 }));
+    await clock.advance(100);
+    assert.deepEqual([deferred.status, result.status], ["resolved", "LOCK_TIMEOUT"]);
+  });
+}
 
 test("a doubted holder does not begin another outage", async (t) => {
   const { clock, locks, link, delayed } = await setUp(t);

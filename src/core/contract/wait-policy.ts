@@ -18,6 +18,17 @@ export function isFullQueue(error: unknown): error is Error {
   return fullQueues.has(error as object);
 }
 
+const endedOutages = new WeakSet<Error>();
+
+/** Marks an error that reports an outage although the store responds again. */
+export function markEndedOutage(error: Error): void {
+  endedOutages.add(error);
+}
+
+export function isEndedOutage(error: Error): boolean {
+  return endedOutages.has(error);
+}
+
 /** Whether an engine keeps retrying `spec` after `error`, until the request's signal aborts. */
 export function outlasts(spec: RequestSpec, error: unknown): boolean {
   return spec.storeWaitMs !== undefined && isRetryable(error);

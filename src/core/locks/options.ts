@@ -79,7 +79,8 @@ export interface TryOptions extends LeaseOptions {
 export interface AcquireOptions extends TryOptions, DeadlockOptions {
   /**
    * Rejects with `LockTimeoutError` after this many milliseconds; 0 makes one attempt. The error is
-   * `EngineUnavailableError` instead if the store is unavailable or has not responded by then. Default: no timeout.
+   * `EngineUnavailableError` instead if the store is unavailable, has not responded by then, or has only just
+   * resumed. Default: no timeout.
    */
   waitMs?: number | undefined;
   /** Withdraws the request while it is pending; ignored once granted. */

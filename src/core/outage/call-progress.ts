@@ -1,9 +1,10 @@
 /** What has happened to the requests of one call. It only records; `Wait` draws the conclusions. */
 import type { DeadlockMember } from "../../runtime/errors.ts";
-import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
+import { isBackpressure, temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import type { Client } from "../contract/client.ts";
 import type { Progress } from "../contract/progress.ts";
 import { type Pause, pauseError } from "../contract/recovery-gate.ts";
+import { isFullQueue } from "../contract/wait-policy.ts";
 import type { Contact, Contacts } from "./contact.ts";
 
 /**
@@ -13,9 +14,6 @@ import type { Contact, Contacts } from "./contact.ts";
  * - `refused`: since the last response, the store has been unreachable or in a temporary condition.
  */
 type State = "answered" | "unanswered" | "refused";
-
-/** How long the other clients need after an outage to withdraw the requests that they have given up. */
-const WITHDRAWAL_MS = 500;
 
 export class CallProgress implements Progress {
   readonly contacts: Contacts;
@@ -35,8 +33,8 @@ export class CallProgress implements Progress {
   #wasBusy = false;
   #firstHolder: Client | undefined;
   #wasPaused = false;
-  /** Undefined until the store has queued the request for that name. On the stopwatch. */
-  #doubtedUntilMs: number | undefined;
+  /** When the store first queued the request for that name. On the stopwatch. */
+  #queuedAtMs: number | undefined;
   /** The number of waits in progress, and the end of the latest. Monotonic. */
   #waits = 0;
   #untilMs = Infinity;
@@ -64,12 +62,9 @@ export class CallProgress implements Progress {
     return this.#firstHolder;
   }
 
-  /**
-   * Whether that name may have no real holder. A store that resumes also grants the requests that their callers have given
-   * up meanwhile, and this request has only just queued behind them.
-   */
+  /** Whether that name may have no real holder; see `Contact.mayFollowAbandoned`. */
   get isHolderDoubted(): boolean {
-    return this.contacts.stopwatch.nowMs() < (this.#doubtedUntilMs ?? -Infinity);
+    return this.#queuedAtMs !== undefined && this.contact.mayFollowAbandoned(this.#queuedAtMs);
   }
 
   /** Whether the request for that name has met a pause. */
@@ -111,7 +106,7 @@ export class CallProgress implements Progress {
     this.#holder = undefined;
     this.#firstHolder = undefined;
     this.#wasPaused = false;
-    this.#doubtedUntilMs = undefined;
+    this.#queuedAtMs = undefined;
   }
 
   routed(shard: string): void {
@@ -124,8 +119,9 @@ export class CallProgress implements Progress {
 
   /** The store has responded to any operation of the call. See `Contact.responded`. */
   responded(provesOpen: boolean = false): void {
-    // A store that pauses has not been silent.
-    const sentAtMs = this.isPaused ? Infinity : this.#sentAtMs;
+    // A store that pauses, or lacks capacity, has not been silent.
+    const wasDeferred = this.isPaused || isBackpressure(this.#failure) || isFullQueue(this.#failure);
+    const sentAtMs = wasDeferred ? Infinity : this.#sentAtMs;
     this.#failure = undefined;
     this.#enter("answered");
     this.contact.responded(sentAtMs, provesOpen);
@@ -136,7 +132,7 @@ export class CallProgress implements Progress {
     this.#firstHolder ??= holder;
     this.#wasBusy ||= holder !== undefined;
     this.responded();
-    this.#doubtedUntilMs ??= this.contact.resumedAtMs + WITHDRAWAL_MS;
+    this.#queuedAtMs ??= this.contacts.stopwatch.nowMs();
   }
 
   failed(error: unknown): void {

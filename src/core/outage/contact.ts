@@ -15,6 +15,8 @@ const MAX_SHARDS = 2_000;
 const MIN_RELEASE_WAIT_MS = 200;
 /** Requests that still fail report that at least this often. */
 const REPORT_INTERVAL_MS = 10_000;
+/** How long the other clients need after an outage to withdraw the requests that they have given up. */
+const WITHDRAWAL_MS = 500;
 
 /** The shards of a store fail independently. A store without shards has one, whose name is empty. */
 export class Contacts {
@@ -55,6 +57,7 @@ export class Contact {
   #servedAtMs = -Infinity;
   /** The time of the last such response that followed `MAX_RESPONSE_MS` without one. The shard may just have been idle. */
   #gapEndMs = -Infinity;
+  /** The end of the last such gap in which a request has waited for that long. */
   #resumedAtMs = -Infinity;
   /** The time of the last response to a renewal. */
   #renewedAtMs = -Infinity;
@@ -76,9 +79,12 @@ export class Contact {
     this.#shard = shard;
   }
 
-  /** When the last silence ended during which a request had waited for longer than a healthy store takes. */
-  get resumedAtMs(): number {
-    return this.#resumedAtMs;
+  /**
+   * Whether a request that queued at `queuedAtMs` may be waiting only for abandoned ones. A store that resumes also grants
+   * the requests that their callers have given up meanwhile, until they are withdrawn.
+   */
+  mayFollowAbandoned(queuedAtMs: number): boolean {
+    return queuedAtMs >= this.#resumedAtMs && this.#stopwatch.nowMs() < this.#resumedAtMs + WITHDRAWAL_MS;
   }
 
   /**

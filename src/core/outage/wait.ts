@@ -8,6 +8,7 @@ import { describeHolder, EngineUnavailableError, LockTimeoutError, NOT_ANSWERED 
 import { Stop } from "../../runtime/stop.ts";
 import { labelled } from "../contract/client-label.ts";
 import type { Client } from "../contract/client.ts";
+import { isEndedOutage, markEndedOutage } from "../contract/wait-policy.ts";
 import type { CallProgress } from "./call-progress.ts";
 import { MAX_RESPONSE_MS, MIN_STORE_WAIT_MS, type WaitLimits } from "./wait-limits.ts";
 
@@ -109,7 +110,7 @@ export class Wait extends Stop {
   }
 
   #giveUp(error: LockTimeoutError | EngineUnavailableError): void {
-    if (error instanceof EngineUnavailableError && !hasStoreResumed(error)) this.#call.progress.reportFailure();
+    if (error instanceof EngineUnavailableError && !isEndedOutage(error)) this.#call.progress.reportFailure();
     this.abort(error);
   }
 
@@ -151,16 +152,9 @@ export function timeoutError(call: Call, isOwn: boolean = true): LockTimeoutErro
   return new LockTimeoutError(name, waitMs, holder, reason, isOwn ? progress.cycle : undefined);
 }
 
-const resumedStoreErrors = new WeakSet<Error>();
-
-/** Whether `error` reports an outage that has already ended. */
-export function hasStoreResumed(error: Error): boolean {
-  return resumedStoreErrors.has(error);
-}
-
 function resumedStoreError(waitMs: number): EngineUnavailableError {
   const error = new EngineUnavailableError(`the store was unavailable until just before a wait of ${waitMs} ms ended`);
-  resumedStoreErrors.add(error);
+  markEndedOutage(error);
   return error;
 }
 

@@ -4,8 +4,8 @@
  */
 import { hostname } from "node:os";
 import { acceptedRisks } from "../../config/accept.ts";
+import { isEndedOutage } from "../../core/contract/wait-policy.ts";
 import { type CallbackCall, FOR_CALLBACK } from "../../core/locks/recipes/lock-set.ts";
-import { hasStoreResumed } from "../../core/outage/wait.ts";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { isRetryable, temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { ConfigError, type HoldfastError, type LockLostError, type LockManager } from "../../index.ts";
@@ -315,7 +315,7 @@ export class Locker {
   /** The fallback is for a setup that the engine cannot run on. It never replaces an engine that withholds grants. */
   #mayFallBack(error: HoldfastError, isOpen: boolean): boolean {
     const { hasGranted, startup } = this.#source;
-    if (this.#legacy === undefined || hasGranted || startup === "restarted" || hasStoreResumed(error)) return false;
+    if (this.#legacy === undefined || hasGranted || startup === "restarted" || isEndedOutage(error)) return false;
     // These servers are as unsafe for the fallback. With several, it can do without the vote of a replica.
     const isUnsafe = temporaryConditionOf(error) === "read-only" || /accept=(eviction|recovery)/.test(error.message);
     if (isUnsafe && this.clients.length === 1) return false;
