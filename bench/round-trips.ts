@@ -23,8 +23,10 @@ interface Side {
 async function firstLock({ connect, url, network }: Side): Promise<number> {
   const before = network.roundTrips;
   await using locks = await connect(url);
-  await locks.acquire("first");
-  return network.roundTrips - before;
+  const lock = await locks.acquire("first");
+  const roundTrips = network.roundTrips - before;
+  await lock.release();
+  return roundTrips;
 }
 
 /** Every worker requests the name again as soon as it has released it. */
