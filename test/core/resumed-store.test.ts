@@ -49,11 +49,12 @@ for (const [name, call] of Object.entries(CALLS)) {
 }
 
 test("a silence that one call has met casts doubt only for calls that queue after it, and wait", async (t) => {
-  const { clock, locks, delayed } = await setUp(t);
+  const { clock, locks, link, delayed } = await setUp(t);
   const earlier = track(locks.acquire("a", { waitMs: 1_300 }));
   await clock.advance(0);
   await delayed(1_200, () => locks.acquire("other"));
   await clock.advance(1_200);
+  link.reconnect();
   const [later, immediate] = [100, 0].map((waitMs) => track(locks.acquire("a", { waitMs })));
   await clock.advance(100);
   assert.deepEqual([earlier.status, immediate.status], ["LOCK_TIMEOUT", "LOCK_TIMEOUT"]);

@@ -188,7 +188,9 @@ class OutageRun {
     // A wait that ends before the store has responded must not call the lock busy either.
     const requests = call.do === "acquireAll" && !call.isBusy ? 2 : 1;
     const responses = this.#reconnectsSlowly(call, calls) ? requests + 1 : requests;
-    const hadTime = call.do === "tryAcquire" || call.waitMs > responses * RESPONSE_MS;
+    // A slow reconnection looks like a silence, after which a holder is doubted for half a second.
+    const doubtMs = call.isBusy && responses > requests ? 500 : 0;
+    const hadTime = call.do === "tryAcquire" || call.waitMs > responses * RESPONSE_MS + doubtMs;
     const { storeWaitMs } = this.#program;
     const silentMs = call.ranMs - this.#lateResponseMs(call, calls);
     const checks = {
