@@ -83,7 +83,8 @@ export async function mysqlFailoverDeployment(seedRandom: SeededRandom, scenario
     }
     await failOver(granted);
     await Promise.all(attempts);
-    await witness.close();
+    // A plain `close` would stay connected until the leases expire, which the final check reports as a leak.
+    await witness.close({ finishMs: 0 });
   };
   const slowCommits = async (commitMs: number, forMs: number): Promise<void> => {
     link.set({ delayMs: commitMs / 2 });

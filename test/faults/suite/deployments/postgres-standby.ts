@@ -81,7 +81,8 @@ export async function postgresStandbyDeployment(random: SeededRandom, scenario: 
     proxy.moveTo(primary.port);
     proxy.reset();
     await Promise.all([promoted.link.close(), former.stop(), ...attempts]);
-    await witness.close();
+    // A plain `close` would stay connected until the leases expire, which the final check reports as a leak.
+    await witness.close({ finishMs: 0 });
   };
   const slowCommits = async (commitMs: number, forMs: number): Promise<void> => {
     standby.link.set({ delayMs: commitMs / 2 });
@@ -116,7 +117,7 @@ export async function postgresStandbyDeployment(random: SeededRandom, scenario: 
           const lock = await witness.acquire(newName());
           await slowCommits(SLOW_COMMIT_MS, DEFAULT_TTL_MS + 5_000);
           if (!lock.isHeld()) complaints.push(`${lock.name} was lost while commits took ${SLOW_COMMIT_MS} ms`);
-          await witness.close();
+          await witness.close({ finishMs: 0 });
         },
       },
     ],
