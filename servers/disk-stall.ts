@@ -1,4 +1,4 @@
-/** A disk that stops accepting the writes of one server process; see diskstall.c. */
+/** A disk that stops accepting one server's writes to InnoDB's redo log; see diskstall.c. */
 import { execFile } from "node:child_process";
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";

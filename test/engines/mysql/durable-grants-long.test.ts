@@ -16,6 +16,8 @@ import { ask, locksOn, storeOn } from "./database.ts";
 const SHORT = { ttlMs: 10_000 };
 /** Longer than the interval between two polls. */
 const NOTICE_MS = 700;
+/** MariaDB locks its dictionary while it commits new statistics, so on a stalled disk no grant would become visible. */
+const SETTINGS = ["innodb-stats-auto-recalc=OFF"];
 
 for (const product of ["MariaDB", "MySQL"]) {
   void describe(product, () => {
@@ -24,7 +26,7 @@ for (const product of ["MariaDB", "MySQL"]) {
       directory = await temporaryDirectory("disk-stall");
       disk = await createDiskStall(directory.path);
       // In shared memory, MariaDB would map its log instead of writing it.
-      server = await startMariadb({ mysql: product === "MySQL", disk: true, env: disk.env });
+      server = await startMariadb({ mysql: product === "MySQL", disk: true, env: disk.env, settings: SETTINGS });
     });
     after(async () => {
       await server?.stop();
