@@ -1,6 +1,6 @@
 /** Finds the programs and files that tests need, and installs them where that is possible. */
 import { execFile } from "node:child_process";
-import { accessSync, constants, globSync, statSync } from "node:fs";
+import { accessSync, constants, globSync, rmSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { promisify } from "node:util";
 import { cachedDirectory } from "./cache.ts";
@@ -68,9 +68,16 @@ export function findCondaManager(): string | undefined {
 export async function condaEnvironment(name: string): Promise<string> {
   const manager = findCondaManager();
   if (manager === undefined) throw new UnavailableError(name, "Install micromamba, which fetches it from conda-forge.");
-  return await cachedDirectory(`conda-${name}`, (directory) =>
-    run(manager, ["create", "-y", "-q", "-p", directory, "--override-channels", "-c", "conda-forge", name]),
-  );
+  return await cachedDirectory(`conda-${name}`, async (directory) => {
+    // Test files install at the same time. In a shared cache, micromamba rewrites the index while another process reads it.
+    const packageCache = `${directory}-packages`;
+    const args = ["create", "-y", "-q", "-p", directory, "--override-channels", "-c", "conda-forge", name];
+    try {
+      await run(manager, args, { env: { ...process.env, CONDA_PKGS_DIRS: packageCache } });
+    } finally {
+      rmSync(packageCache, { recursive: true, force: true });
+    }
+  });
 }
 
 async function obtain(name: string, source: Source, find: (source: Source) => string | undefined): Promise<string> {
