@@ -123,7 +123,8 @@ const ttlAndGrace: CaseDefinition[] = [
     id: "ttlMs/waiting",
     title: "a request is kept alive for as long as it waits, and keeps its place",
     timingSensitive: "a short lease must be renewed in time",
-    needs: {},
+    // On two cores, cases that start many processes at once would delay the renewals.
+    needs: { alone: true },
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
       const [left, right] = await Promise.all([stage.connect(), stage.connect({ ttlMs })]);
