@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
-import { eventually } from "../../engine-kit/expect.ts";
+import { eventually, within } from "../../engine-kit/expect.ts";
 import { schemaSql } from "../../src/engines/postgres/index.ts";
 import { REVISION } from "../../src/engines/postgres/schema.ts";
 import { connect, diagnose } from "../../src/index.ts";
@@ -237,14 +237,16 @@ test("once an additional connection finds an outdated schema, the open ones stop
   const { running, owner } = await restoreCurrent(t);
   const { store } = await storeOn(t, running, { migrate: false });
   await restore(t, "68e6dee");
-  const refusals = [];
-  await eventually(20_000, "a refusal", async () => {
-    // Different operations cannot share a batch, so the pool grows.
-    const calls = [store.inspect("held"), store.evict("none", 1n), store.release("none", "none", 0n)];
-    for (const { reason } of await Promise.allSettled(calls)) if (reason) refusals.push(reason.code);
-    return refusals.length > 0;
-  });
-  assert.equal(refusals[0], "CONFIG");
+  // There is no pause between the calls, so the first connection is never idle.
+  async function callUntilRefused() {
+    for (;;) {
+      // Different operations cannot share a batch, so the pool grows.
+      const calls = [store.inspect("held"), store.evict("none", 1n), store.release("none", "none", 0n)];
+      const refusal = (await Promise.allSettled(calls)).find(({ status }) => status === "rejected");
+      if (refusal !== undefined) return refusal.reason;
+    }
+  }
+  assert.equal((await within(20_000, "a refusal", callUntilRefused())).code, "CONFIG");
   await owner.query(schemaSql());
   assert.equal((await store.inspect("held")).length, 1);
 });

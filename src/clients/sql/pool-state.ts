@@ -30,6 +30,8 @@ export interface Slot<Connection> {
    * Probably dead. It is destroyed once a replacement has connected, because the server may accept no new connection.
    */
   isSuspect: boolean;
+  /** It is closed when its current batch ends. */
+  isRetired?: boolean;
 }
 
 /** A batch in flight. */

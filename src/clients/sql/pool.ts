@@ -119,11 +119,9 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     });
   }
 
-  /** Closes the idle connections. The next command reconnects. */
-  dropIdle(): void {
-    for (const { connection, isBusy } of this.#slots.values()) {
-      if (!isBusy && this.#slots.delete(connection)) endConnection(connection);
-    }
+  /** Closes each open connection as soon as it is idle. The next command reconnects. */
+  retireConnections(): void {
+    for (const slot of this.#slots.values()) this.#retire(slot);
   }
 
   /** Rejects all commands and closes all connections. The pool cannot be used again. */
@@ -132,7 +130,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     const error = this.#closedError();
     this.#connecting?.controller.abort(error);
     this.#idleTimeout.stop();
-    this.dropIdle();
+    this.retireConnections();
     for (const flight of this.#flights) this.#abandon(flight, error, false);
     this.#timeouts.clear();
     this.#rejectQueued(() => true, error);
@@ -307,6 +305,12 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   #heard(slot: Slot<Connection>): void {
     slot.heardAtMs = this.#heardAtMs = this.#options.clock.monotonicMs();
     if (slot.isSuspect) this.#clearSuspicion(slot);
+    if (slot.isRetired) this.#retire(slot);
+  }
+
+  #retire(slot: Slot<Connection>): void {
+    slot.isRetired = true;
+    if (!slot.isBusy && this.#slots.delete(slot.connection)) endConnection(slot.connection);
   }
 
   #clearSuspicion(slot: Slot<Connection>): void {

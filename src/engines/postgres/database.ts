@@ -254,7 +254,7 @@ export class Database {
       });
       const isOutdated = schemaState(server.catalog) === "outdated";
       // An old script or backup may have replaced the routines that the open connections use.
-      if (isOutdated) this.#pool.dropIdle();
+      if (isOutdated) this.#pool.retireConnections();
       this.#checkServer(server);
       this.#isNeon = server.isNeon;
       if (server.standbyNames) await this.#checkStandby(connection);
@@ -289,7 +289,7 @@ export class Database {
   #refuseSubscriber(replication: Replication | undefined): void {
     const refusal = refusalFor(judgeSubscription(replication), this.#options.accepted);
     if (refusal === undefined) return;
-    this.#pool.dropIdle();
+    this.#pool.retireConnections();
     throw replicaError(refusal, this.#schema !== undefined);
   }
 

@@ -389,3 +389,24 @@ for (const [state, options] of Object.entries({
     assert.ok(examined <= 2 * count, `${examined} commands were examined`);
   });
 }
+
+for (const [ending, outcome] of [
+  ["answer", "a"],
+  ["fail", "refused"],
+]) {
+  test(`a retired connection runs no batch after its current one (${ending})`, async (t) => {
+    const { pool, send, batches, attempts, connections, outcomes, pass } = setUp(t, { open: 2 });
+    await send("a");
+    await send("b");
+    const busy = batches[0].connection;
+    const open = () => connections.filter(({ isDestroyed }) => !isDestroyed);
+    pool.retireConnections();
+    assert.deepEqual(open(), [busy]);
+    batches[0][ending]("refused");
+    await pass();
+    assert.deepEqual([outcomes.get("a"), open(), batches.length], [outcome, [], 1]);
+    attempts[0].accept();
+    await pass();
+    assert.deepEqual([batches[1].commands, batches[1].connection], [["b"], connections[2]]);
+  });
+}
