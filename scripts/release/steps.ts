@@ -128,7 +128,8 @@ export function releaseStages(commit: string, directory: string): Stage[] {
     [redisRecovery("newest")],
     [redisRecovery("valkey")],
     // The mixed fleets mostly wait, and the simulation uses one core, at low priority, and no real time.
-    [tests("upgrades", 7, ["--all"], upgrades.toSorted()), simulation],
+    // Without a limit, a dozen files start while their servers do, and then delay each other beyond the engines' timeouts.
+    [tests("upgrades", 7, ["--all", "--jobs=4"], upgrades.toSorted()), simulation],
     [tests("service-drill", 3, ["--all"], ["test/scenarios/service-drill-long.test.ts"])],
     // Each conformance file starts many child processes, which load TypeScript slowly there and starve the other files.
     [tests("oldest-node", 4, [`--runtime=${OLDEST_NODE}`, "--jobs=2"], OLDEST_NODE_TESTS)],
