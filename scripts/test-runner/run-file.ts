@@ -4,6 +4,7 @@ import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { run, type EventData } from "node:test";
 import { spec, type TestEvent } from "node:test/reporters";
+import { format } from "node:util";
 import { isTimeoutFailure } from "../../engine-kit/timeout-failure.ts";
 import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
@@ -163,7 +164,12 @@ function describeFailure(failure: EventData.TestFail): string {
   const { message, cause } = failure.details.error;
   if (failureType(failure) !== "hookFailed") return `${failure.name} (${oneLine(message).slice(0, MAX_ERROR_LENGTH)})`;
   // Node's message only names the hook. A server that did not start gives its reason at the end of its output.
-  return `${failure.name} (${message}: ${startAndEnd(oneLine(String(cause)))})`;
+  return `${failure.name} (${message}: ${startAndEnd(oneLine(causeText(cause)))})`;
+}
+
+/** node:test replaces an error that it cannot serialize with an object that can only be inspected. */
+function causeText(cause: unknown): string {
+  return cause instanceof Error ? String(cause) : format("%s", cause);
 }
 
 function oneLine(message: string): string {
@@ -194,7 +200,7 @@ function isInconclusive(failure: Failure): boolean {
 }
 
 function missingPrerequisite({ details: { error } }: EventData.TestFail): string | undefined {
-  return UNAVAILABLE.exec(`${error.message}\n${String(error.cause)}`)?.[1];
+  return UNAVAILABLE.exec(`${error.message}\n${causeText(error.cause)}`)?.[1];
 }
 
 /** Turns the failures that an `UnavailableError` caused into skips. Other failures in the same file remain failures. */
@@ -228,7 +234,8 @@ function skipUnavailable(file: string, events: readonly TestEvent[]): TestEvent[
     const skip = reasonFor(data);
     // An `after` hook cannot stop a server that never started.
     const isCleanup =
-      failureType(data) === "hookFailed" && /of undefined|not iterable|before initialization/.test(String(error.cause));
+      failureType(data) === "hookFailed" &&
+      /of undefined|not iterable|before initialization/.test(causeText(error.cause));
     if (skip !== undefined && details.type !== "suite")
       return [{ type: "test:pass", data: { ...data, details, skip } }];
     if (skip === undefined && !isCleanup && failureType(data) !== "subtestsFailed") return [event];

@@ -211,3 +211,10 @@ test("a change selects the tests of its area, and a shared or unknown file selec
   ])
     assert.equal(affectedWords(["src/cli/ls.ts", file]), undefined, file);
 });
+
+test("an assertion whose values cannot be serialized is reported", async () => {
+  const { status, stdout, counts } = await runProject({
+    functions: `test("a", () => assert.deepEqual([{ destroy() {} }], []));`,
+  });
+  assert.deepEqual([status, counts], [1, "0 passed, 1 failed, 0 skipped"], stdout);
+});
