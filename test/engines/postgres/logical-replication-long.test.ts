@@ -39,7 +39,9 @@ async function replicated(t: TestContext, scope: string, schema = "") {
   const use = async (url = publisher.url) => {
     const locks = await locksOn(t, publisher, { url });
     await Promise.all([1, 2].map(() => locks.request("used", (lock) => lock.renew())));
-    await locks.evict("used", (await locks.acquire("used")).token, { graceMs: 0 });
+    const evicted = await locks.acquire("used");
+    await locks.evict("used", evicted.token, { graceMs: 0 });
+    await evicted.release();
     return locks;
   };
   return { publisher, subscriber: replica.server, replica, assertFlowing, use };
