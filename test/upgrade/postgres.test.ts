@@ -251,6 +251,22 @@ test("once an additional connection finds an outdated schema, the open ones stop
   assert.equal((await store.inspect("held")).length, 1);
 });
 
+test("once an additional connection upgrades an outdated schema, the listening one stays open", async (t) => {
+  const { running, owner } = await restoreCurrent(t);
+  const { store } = await storeOn(t, running);
+  // A waiter whose client has no such session is dropped from its queue.
+  const listeners = () => running.query("SELECT DISTINCT pid FROM pg_locks WHERE locktype = 'advisory'");
+  const before = await listeners();
+  assert.equal(before.length, 1);
+  await restore(t, "68e6dee");
+  await eventually(20_000, "the upgrade", async () => {
+    await Promise.all([store.inspect("held"), store.evict("none", 1n), store.release("none", "none", 0n)]);
+    return (await revisionOf(owner)) === REVISION;
+  });
+  await eventually(20_000, "one listener", async () => (await listeners()).length <= 1);
+  assert.deepEqual(await listeners(), before);
+});
+
 test("weights stay within the permits after an earlier script has replaced the routines", async (t) => {
   const { open, owner } = await restore(t, "2f4b707");
   const { rows } = await owner.query(

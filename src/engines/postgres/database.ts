@@ -246,15 +246,14 @@ export class Database {
 
   async #connect(signal: AbortSignal): Promise<Connection> {
     const connection = await this.#options.driver.connect(signal);
+    let isOutdated = false;
     try {
       const server = await readServer(connection, this.#options.schema).catch((error: unknown) => {
         // The role's statement_timeout still applies, and a new session's catalog caches are empty.
         if (codeOf(error) !== "57014") throw error;
         return readServer(connection, this.#options.schema);
       });
-      const isOutdated = schemaState(server.catalog) === "outdated";
-      // An old script or backup may have replaced the routines that the open connections use.
-      if (isOutdated) this.#pool.retireConnections();
+      isOutdated = schemaState(server.catalog) === "outdated";
       this.#checkServer(server);
       this.#isNeon = server.isNeon;
       if (server.standbyNames) await this.#checkStandby(connection);
@@ -269,6 +268,9 @@ export class Database {
       });
       return connection;
     } catch (error) {
+      // An old script or backup has replaced the routines that the open connections use. After an upgrade they stay
+      // open, because a waiter would lose its place without the one that listens.
+      if (isOutdated) this.#pool.retireConnections();
       endConnection(connection);
       throw error;
     }
