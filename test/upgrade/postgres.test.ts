@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
-import { eventually, within } from "../../engine-kit/expect.ts";
+import { eventually, pause, within } from "../../engine-kit/expect.ts";
 import { schemaSql } from "../../src/engines/postgres/index.ts";
 import { REVISION } from "../../src/engines/postgres/schema.ts";
 import { connect, diagnose } from "../../src/index.ts";
@@ -253,7 +253,7 @@ test("once an additional connection finds an outdated schema, the open ones stop
 
 test("once an additional connection upgrades an outdated schema, the listening one stays open", async (t) => {
   const { running, owner } = await restoreCurrent(t);
-  const { store } = await storeOn(t, running);
+  const { store } = await storeOn(t, running, { idleTimeoutMs: 0 });
   // A waiter whose client has no such session is dropped from its queue.
   const listeners = () => running.query("SELECT DISTINCT pid FROM pg_locks WHERE locktype = 'advisory'");
   const before = await listeners();
@@ -263,6 +263,8 @@ test("once an additional connection upgrades an outdated schema, the listening o
     await Promise.all([store.inspect("held"), store.evict("none", 1n), store.release("none", "none", 0n)]);
     return (await revisionOf(owner)) === REVISION;
   });
+  // The new revision is visible before its connection has joined the pool.
+  await pause(1_000);
   await eventually(20_000, "one listener", async () => (await listeners()).length <= 1);
   assert.deepEqual(await listeners(), before);
 });
